@@ -34,7 +34,7 @@ BEGIN
        AND a.privilege_type OPERATOR(pg_catalog.=) 'CREATE'
        AND a.grantee OPERATOR(pg_catalog.<>) n.nspowner
        -- Skip the check if this transaction has created the schema, because no other role could use it yet. If default
-       -- privileges have granted the right, 90-grants.sql revokes it.
+       -- privileges have granted the right, 90-revoke-default-rights.sql revokes it.
        AND pg_catalog.age(n.xmin) OPERATOR(pg_catalog.<>) 0
      LIMIT 1;
     IF other IS NOT NULL THEN

@@ -12,7 +12,7 @@
 //! the launcher starts another one.
 #![allow(unsafe_code)]
 
-use crate::broker::{discover, maintenance, replay_plan, timer};
+use crate::broker::{choose_partitions, maintenance, replay_plan, timer};
 use crate::pg::lock_timeout::with_lock_timeout;
 use crate::pg::schedule;
 use crate::pg::worker::{self, Worker};
@@ -144,7 +144,7 @@ pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
     worker::connect(Oid::from(argument.value() as u32));
     BackgroundWorker::transaction(|| {
         if worker::has_extension() {
-            with_lock_timeout(SUBSCRIBER_LOCK_TIMEOUT, || discover::subscribe(worker::text()));
+            with_lock_timeout(SUBSCRIBER_LOCK_TIMEOUT, || choose_partitions::subscribe(worker::text()));
         }
     });
 }

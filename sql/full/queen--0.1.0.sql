@@ -38,7 +38,7 @@ BEGIN
        AND a.privilege_type OPERATOR(pg_catalog.=) 'CREATE'
        AND a.grantee OPERATOR(pg_catalog.<>) n.nspowner
        -- Skip the check if this transaction has created the schema, because no other role could use it yet. If default
-       -- privileges have granted the right, 90-grants.sql revokes it.
+       -- privileges have granted the right, 90-revoke-default-rights.sql revokes it.
        AND pg_catalog.age(n.xmin) OPERATOR(pg_catalog.<>) 0
      LIMIT 1;
     IF other IS NOT NULL THEN
@@ -6256,7 +6256,7 @@ COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all qu
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 
--- 90-grants.sql
+-- 90-revoke-default-rights.sql
 
 -- Revokes all rights on the new objects from every role except their owner. ALTER DEFAULT PRIVILEGES may have granted
 -- such rights when the objects were created. xtask/src/schema.rs moves the GRANT statements of the other files behind

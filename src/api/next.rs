@@ -1,8 +1,8 @@
 //! SQL procedure that completes the messages of a consumer's previous call, waits for new messages and delivers them.
 
 use crate::api::{arguments, pop, wait};
+use crate::broker::choose_partitions::Search;
 use crate::broker::claim::ClaimRequest;
-use crate::broker::discover::Search;
 use crate::broker::settle;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;

@@ -1,8 +1,8 @@
 //! SQL functions that deliver messages to consumers.
 
 use crate::api::arguments;
+use crate::broker::choose_partitions::Search;
 use crate::broker::claim::{Batch, ClaimRequest};
-use crate::broker::discover::Search;
 use crate::broker::encryption::Opener;
 use crate::broker::pop_notices;
 use crate::broker::segment_cache;

@@ -4,7 +4,7 @@
 //! Each backend caches which queues have given values of the options `namespace` and `task`, so that a pop does not
 //! have to read all queues of the tenant.
 
-use crate::broker::discover::Search;
+use crate::broker::choose_partitions::Search;
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;
 use crate::pg::table::Tables;

@@ -1,6 +1,6 @@
 //! Sends a NOTICE if the SQL function `queen.pop` returns no messages for a reason that is easy to overlook.
 
-use crate::broker::discover::Search;
+use crate::broker::choose_partitions::Search;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;

@@ -51,7 +51,7 @@ fn assert_same_lines(usual: &str, with_defaults: &str) {
     assert_eq!(only(&with_defaults, &usual), only(&usual, &with_defaults));
 }
 
-/// Every update script ends with the statements of `90-grants.sql`. They must keep rights that the owner of the
+/// Every update script ends with the statements of `90-revoke-default-rights.sql`. They must keep rights that the owner of the
 /// database has granted.
 #[tokio::test]
 async fn an_update_keeps_rights_granted_after_the_installation() {
@@ -61,7 +61,7 @@ async fn an_update_keeps_rights_granted_after_the_installation() {
     rows(&admin, "GRANT USAGE ON SCHEMA queen TO dashboard; GRANT SELECT ON queen.queues TO dashboard").await;
     let before = surface(&admin).await;
     assert!(before.contains("TO dashboard queen_sidecar queen_viewer"), "{before}");
-    rows(&admin, include_str!("../../sql/90-grants.sql")).await;
+    rows(&admin, include_str!("../../sql/90-revoke-default-rights.sql")).await;
     assert_eq!(surface(&admin).await, before);
 }
 

@@ -6,7 +6,7 @@
 //! - upgrade scripts (`queen--FROM--TO.sql`), which are installed unchanged
 //! - `full/`, which has the assembled script of each version, so that reviewers see changes of the schema
 //!
-//! The GRANT statements of all files are moved to the end, because `90-grants.sql` first revokes all rights that come
+//! The GRANT statements of all files are moved to the end, because `90-revoke-default-rights.sql` first revokes all rights that come
 //! from default privileges.
 
 use crate::{NAME, VERSION};

@@ -7,7 +7,7 @@
 //!   on after a restart of the sidecar.
 
 mod buffer;
-mod replay;
+mod resend;
 
 pub use buffer::{BufferedPush, Error};
 
@@ -94,7 +94,7 @@ impl Maintenance {
             async move { database.call(tenant, PUSH, &[&messages]).await.map(drop) }
         };
         tokio::spawn(write(buffer.clone(), unwritten));
-        tokio::spawn(replay::run(buffer.clone(), pushes.subscribe(), store));
+        tokio::spawn(resend::run(buffer.clone(), pushes.subscribe(), store));
         let pending = buffer.pending();
         Maintenance { folder: folder.to_owned(), buffer, pending, writer, pushes, pops, turning: Mutex::default() }
     }

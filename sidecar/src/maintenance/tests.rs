@@ -49,7 +49,7 @@ fn the_switches_and_the_buffer_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn pushes_are_buffered_until_all_earlier_ones_are_replayed() {
+async fn pushes_are_buffered_until_all_earlier_ones_are_resent() {
     let folder = tempdir().unwrap();
     let maintenance = maintenance(folder.path());
     maintenance.turn_on(Switch::Pushes).unwrap();

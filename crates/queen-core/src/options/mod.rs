@@ -3,8 +3,8 @@
 //! The first 21 options also exist in the Queen MQ API. `priority`, `maxSize` and `ttl` are stored and returned, but
 //! have no effect. The options that only queen has are off by default.
 
+mod audited;
 mod change;
-mod governance;
 mod retry_options;
 #[cfg(test)]
 mod tests;
@@ -13,7 +13,7 @@ use crate::classify::Rule;
 use crate::error::{ErrorKind, into_error};
 use crate::names::{namespace_task, nearest};
 use crate::payload::DEFAULT_PARTITION;
-pub use governance::GOVERNANCE_OPTIONS;
+pub use audited::GOVERNANCE_OPTIONS;
 pub use retry_options::{Backoff, Jitter, policy_json as retry_policy_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

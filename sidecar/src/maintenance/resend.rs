@@ -45,14 +45,14 @@ where
     loop {
         _ = pending.wait_for(|pending| *pending > 0).await;
         _ = is_paused.wait_for(|is_paused| !is_paused).await;
-        let replayed = match buffer.blocking(Buffer::oldest).await {
-            Ok(pushes) => replay(&buffer, &pushes, &store).await,
+        let resent = match buffer.blocking(Buffer::oldest).await {
+            Ok(pushes) => resend(&buffer, &pushes, &store).await,
             Err(error) => Err(error.into()),
         };
-        match replayed {
+        match resent {
             Ok(()) => pause = RETRY_INTERVAL.0,
             Err(error) => {
-                tracing::warn!(%error, pending = *pending.borrow(), "cannot replay buffered pushes, will retry");
+                tracing::warn!(%error, pending = *pending.borrow(), "cannot resend buffered pushes, will retry");
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(RETRY_INTERVAL.1);
             }
@@ -61,7 +61,7 @@ where
 }
 
 /// Stores the oldest buffered pushes in the database with one call, and removes them from the buffer.
-async fn replay<F>(
+async fn resend<F>(
     buffer: &Arc<Buffer>,
     pushes: &[BufferedPush],
     store: &impl Fn(Tenant, String) -> F,
@@ -78,7 +78,7 @@ where
             // Store each push in its own call if the database has refused the common call, because only one of the
             // pushes may be invalid.
             for push in pushes {
-                Box::pin(replay(buffer, std::slice::from_ref(push), store)).await?;
+                Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
             }
             return Ok(());
         }
@@ -130,9 +130,9 @@ mod tests {
             Ok(())
         }
 
-        /// Adds `messages` to a new buffer, replays the buffer to this fake database, and returns the messages that
+        /// Adds `messages` to a new buffer, resends the buffer to this fake database, and returns the messages that
         /// each successful call of `store` has stored.
-        async fn replay(&self, messages: &[(u128, &str)]) -> (Vec<String>, Arc<Buffer>, TempDir) {
+        async fn resend(&self, messages: &[(u128, &str)]) -> (Vec<String>, Arc<Buffer>, TempDir) {
             let folder = tempdir().unwrap();
             let buffer = Arc::new(Buffer::new(folder.path().to_owned()));
             let push = |(tenant, text): &(u128, &str)| BufferedPush {
@@ -163,23 +163,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pushes_are_replayed_in_order_and_by_tenant() {
-        let (calls, ..) = FakeDatabase::default().replay(&[(1, "a"), (1, "b"), (2, "c"), (1, "d")]).await;
+    async fn pushes_are_resent_in_order_and_by_tenant() {
+        let (calls, ..) = FakeDatabase::default().resend(&[(1, "a"), (1, "b"), (2, "c"), (1, "d")]).await;
         assert_eq!(calls, [r#"1["a","b"]"#, r#"2["c"]"#, r#"1["d"]"#]);
     }
 
     #[tokio::test]
-    async fn replay_waits_for_a_database_that_is_down() {
+    async fn resend_waits_for_a_database_that_is_down() {
         let database = FakeDatabase::default();
         *database.failures.lock().unwrap() = 3;
-        let (calls, buffer, _folder) = database.replay(&[(1, "a"), (1, "b")]).await;
+        let (calls, buffer, _folder) = database.resend(&[(1, "a"), (1, "b")]).await;
         assert_eq!(calls.concat().replace("]1[", ","), r#"1["a","b"]"#);
         assert!(buffer.refused_files().is_empty());
     }
 
     #[tokio::test]
     async fn a_refused_push_goes_to_a_file_and_the_others_are_stored() {
-        let (calls, _buffer, folder) = FakeDatabase::default().replay(&[(1, "a"), (1, "bad"), (1, "b")]).await;
+        let (calls, _buffer, folder) = FakeDatabase::default().resend(&[(1, "a"), (1, "bad"), (1, "b")]).await;
         assert_eq!(calls, [r#"1["a"]"#, r#"1["b"]"#]);
         let mut files = std::fs::read_dir(folder.path().join("failed")).unwrap();
         let refused = std::fs::read_to_string(files.next().unwrap().unwrap().path()).unwrap();
