@@ -1,4 +1,5 @@
-//! Creates dead letters. [`queen_core::ack::settle`] decides after which failure a message becomes a dead letter. The
+//! Creates dead letters. [`queen_core::ack::settle`] decides after which failure a message becomes a dead letter.
+//! `claim/undeliverable.rs` decides this for messages that are past their deadline, or were delivered too often. The
 //! transaction that creates the dead letter also moves the consumer group's cursor (its position in the partition) past
 //! the message. If the queue's option `deadLetterTo` names another queue, a copy of the message is pushed to that
 //! queue.

@@ -1,4 +1,5 @@
 //! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
+//! `append.rs` writes the rows, and `pg/transaction.rs` decides when the commit waits for the disk.
 
 use crate::broker::append::append;
 use crate::broker::message::{Push, Pushed, TransactionPhase, UniqueUntil};
