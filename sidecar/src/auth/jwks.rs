@@ -1,5 +1,5 @@
-//! Fetches the public keys with which an issuer signs tokens (JWKS, RFC 7517). While the issuer cannot be reached, the
-//! last fetched keys are used.
+//! Fetches the public keys of a token issuer (JWKS, RFC 7517). While the issuer cannot be reached, the last fetched
+//! keys are used.
 
 use super::refusal::Refusal;
 use axum::http::Uri;
@@ -13,14 +13,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-/// Minimum time between two fetches of the issuer's keys that are caused by tokens with an unknown key. Without this
-/// limit, any client could make the sidecar send many requests to the issuer.
+/// Tokens with an unknown key trigger at most one fetch of the issuer's keys in this interval. The interval keeps
+/// clients from flooding the token issuer through the sidecar.
 const UNKNOWN_KEY_FETCH_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_KEY_SET_BYTES: u64 = 1 << 20;
 
-/// The signature algorithms for which the sidecar uses the issuer's public keys. `ALGORITHMS` does not contain HMAC,
-/// because HMAC keys must be secret.
+/// The signature algorithms allowed for the issuer's public keys. HMAC is not allowed, because its keys are secret.
 const ALGORITHMS: [Algorithm; 4] = [Algorithm::RS256, Algorithm::RS384, Algorithm::RS512, Algorithm::EdDSA];
 
 pub struct PublishedKeys {
@@ -52,8 +51,8 @@ struct Fetcher {
 }
 
 impl PublishedKeys {
-    /// Starts a task that regularly fetches the issuer's keys until the returned `PublishedKeys` is dropped. Returns an
-    /// error if the URL is invalid. The error does not quote the URL, because it may contain a password.
+    /// Starts a task that regularly fetches the issuer's keys until the returned `PublishedKeys` is dropped. The error
+    /// for an invalid URL does not quote the URL, which may contain a password.
     pub fn new(url: &str, timeout: Duration, refresh_interval: Duration) -> Result<PublishedKeys, String> {
         let uri = url.parse::<Uri>().ok().filter(|uri| uri.host().is_some());
         let is_https = match uri.as_ref().and_then(Uri::scheme_str) {
@@ -76,8 +75,8 @@ impl PublishedKeys {
         Ok(PublishedKeys { current, searches })
     }
 
-    /// Returns the issuer's key with this id or, if `id` is `None`, the only key for the algorithm. If the key is
-    /// missing, fetches the issuer's keys again.
+    /// Returns the issuer's key with this id or, if `id` is `None`, the only key for the algorithm. If the token's key
+    /// is unknown, fetches the issuer's keys again.
     pub async fn find(&self, algorithm: Algorithm, id: Option<&str>) -> Result<DecodingKey, Refusal> {
         let found = find(&self.current.borrow(), algorithm, id);
         if !is_missing(&found) {
@@ -139,8 +138,7 @@ fn find(keys: &KeySet, algorithm: Algorithm, id: Option<&str>) -> Result<Decodin
     }
 }
 
-/// Returns whether [`find`] has not found a token's key among the issuer's keys, so that fetching the keys again could
-/// help.
+/// Returns whether a token's key was not found, so that fetching the issuer's keys again could help.
 fn is_missing(found: &Result<DecodingKey, Refusal>) -> bool {
     matches!(found, Err(Refusal::UnknownKey | Refusal::NoKeys))
 }

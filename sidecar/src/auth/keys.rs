@@ -1,7 +1,6 @@
 //! Selects the key with which the signature of a token is checked.
 //!
-//! A key is used only for algorithms of its own family, because a client could otherwise sign its own tokens with the
-//! public key as an HMAC secret.
+//! Never uses a public key as an HMAC secret, because any client could then sign its own tokens.
 
 use super::config::{AcceptedAlgorithms, AuthConfig};
 use super::jwks::PublishedKeys;
@@ -46,8 +45,7 @@ impl Keys {
         Ok(Keys { accepted, secret, public, published })
     }
 
-    /// Returns the key for a token with this algorithm and key id: a key that the issuer has published, or the
-    /// configured `JWT_PUBLIC_KEY`.
+    /// Returns the key that verifies a token with this algorithm and key id.
     pub async fn find(&self, algorithm: Algorithm, id: Option<&str>) -> Result<DecodingKey, Refusal> {
         if !self.accepted.contains(&algorithm) {
             return Err(Refusal::UnsupportedAlgorithm);
@@ -91,9 +89,9 @@ fn how_to_add_key(setting: AcceptedAlgorithms) -> &'static str {
 }
 
 fn public_key(pem: &str, accepted: &[Algorithm]) -> Result<DecodingKey, String> {
-    // Restore the line breaks, because files with environment variables often contain a PEM text in one line.
+    // Restore the line breaks of the PEM key, because environment files often write them as `\n`.
     let pem = pem.replace("\\n", "\n");
-    // Accept only public keys, because the library would also read private keys and certificates.
+    // Accept only public keys, although `jsonwebtoken` also reads private keys and certificates.
     let is_public = pem.contains("BEGIN PUBLIC KEY") || pem.contains("BEGIN RSA PUBLIC KEY");
     let readers = [DecodingKey::from_rsa_pem, DecodingKey::from_ed_pem].into_iter().filter(|_| is_public);
     readers

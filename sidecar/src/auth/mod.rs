@@ -19,21 +19,20 @@ use refusal::Refusal;
 use std::time::{SystemTime, UNIX_EPOCH};
 use token::Tokens;
 
-/// The sender of a request, and two rights of the sender that only some routes check.
+/// The name and the rights of the client that sent a request.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The claim `sub` of the token, which is stored as the producer of pushed messages, and as the actor in the audit
+    /// The token's `sub` claim. queen records the subject as the producer of messages and as the actor in the audit
     /// log.
     pub subject: Option<String>,
-    /// Whether the token has the level read-write, so that the sender may see encrypted payloads of dead letters.
+    /// Whether the client has read-write access, which lets it see encrypted payloads of dead letters.
     pub may_change: bool,
-    /// Whether the token has the level admin, so that the sender may change the queue options that decide who approves
-    /// replays, and how long messages are kept.
+    /// Whether the client is an admin. Only admins may change the queue options for replay approvals and retention.
     pub may_govern: bool,
 }
 
 pub struct Auth {
-    /// The rules for tokens, or `None` if authentication is off, so that every client may do everything.
+    /// The rules for checking tokens, or `None` if authentication is off.
     rules: Option<Rules>,
 }
 

@@ -48,8 +48,7 @@ const PUBLIC: [&str; 9] = [
     "/auth/logout",
 ];
 
-/// Paths that begin with one of these texts need no token, because they are files of the web console, which contain no
-/// data from the database.
+/// Path prefixes of the console's static files. The console's files contain no user data, so they need no token.
 const PUBLIC_BEGINNINGS: [&str; 3] = ["/console/", "/assets/", "/favicon"];
 
 /// Every method needs [`Level::Admin`] for the paths in this list, and for all paths below them.
@@ -74,15 +73,14 @@ const READ_ONLY_GETS: [&str; 11] = [
     "/api/v1/ephemeral/queues",
 ];
 
-/// Paths for which `POST` needs only [`Level::ReadOnly`], because these routes only read, with queries that do not fit
-/// into a URL.
+/// `POST` routes that only read, and so need only [`Level::ReadOnly`].
 const READ_ONLY_POSTS: [&str; 4] =
     ["/api/v1/fetch", "/api/v1/partitions/changed", "/api/v1/resources/kv/list", "/streams/v1/state/get"];
 
 const WRITE_ONLY_POSTS: [&str; 3] = ["/api/v1/push", "/api/v1/timers", "/api/v1/ephemeral/push"];
 
 /// Returns the access right that a request needs, for example [`Level::ReadOnly`]. Returns [`Level::ReadWrite`] for an
-/// unknown path. Compares paths without decoding percent signs, as the HTTP router of axum does.
+/// unknown path. Like axum, compares paths without percent-decoding them.
 pub fn required_level(method: &Method, path: &str) -> Level {
     if PUBLIC.contains(&path) || PUBLIC_BEGINNINGS.iter().any(|beginning| path.starts_with(beginning)) {
         return Level::Public;
@@ -93,7 +91,7 @@ pub fn required_level(method: &Method, path: &str) -> Level {
     }
     match *method {
         Method::DELETE if ADMIN_DELETES.iter().any(is_below) => Level::Admin,
-        // Treat HEAD like GET, because the router uses the same routes for them.
+        // Treat HEAD like GET, because axum sends both to the same handler.
         Method::GET | Method::HEAD if READ_ONLY_GETS.iter().any(is_below) => Level::ReadOnly,
         Method::POST if READ_ONLY_POSTS.contains(&path) => Level::ReadOnly,
         Method::POST if WRITE_ONLY_POSTS.contains(&path) => Level::WriteOnly,

@@ -21,8 +21,7 @@ pub struct Claims {
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// The extensions that a program must support to read the token. A token that needs extensions is refused, because
-    /// this module supports none.
+    /// The JWT extensions that the token requires. The sidecar refuses tokens that require any JWT extension.
     crit: Option<IgnoredAny>,
 }
 
@@ -102,7 +101,7 @@ impl Tokens {
     }
 }
 
-/// Returns the token from the header `Authorization`, which may contain the word `Bearer` before the token.
+/// Returns the token from the `Authorization` header, with the optional prefix `Bearer` removed.
 fn bearer_token(headers: &HeaderMap) -> Result<&str, Refusal> {
     let value = headers.get(header::AUTHORIZATION).ok_or(Refusal::NoToken)?;
     let text = value.to_str().map_err(|_| Refusal::BadHeader)?.trim();
@@ -118,8 +117,7 @@ fn decode<T: DeserializeOwned>(part: &str) -> Option<T> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
-/// Returns the time in a claim such as `exp`, or `None` if the claim is missing. Returns an error if the claim is not a
-/// number.
+/// Reads a numeric JWT claim such as `exp`, or returns `None` if the token lacks it.
 fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<f64>, Refusal> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
@@ -127,7 +125,7 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<f64>, Refusal>
     }
 }
 
-/// Returns the texts in a claim whose value is a text or a list of texts.
+/// Reads a JWT claim that is either a string or a list of strings.
 fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
     let values = match claim {
         Some(Value::Array(values)) => values.as_slice(),

@@ -1,4 +1,4 @@
-//! The published key set, served by a small server of the test.
+//! Tests how the sidecar fetches a token issuer's public keys, using a fake issuer.
 
 use super::*;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -61,7 +61,7 @@ impl Publisher {
     }
 }
 
-/// Returns the public keys `rsa-1`, for every RSA algorithm, and `ed-1`, for EdDSA.
+/// Returns two public test keys: `rsa-1` for the RSA algorithms, and `ed-1` for EdDSA.
 fn published() -> Vec<Value> {
     serde_json::from_str(include_str!("keys/keys.json")).unwrap()
 }
@@ -113,8 +113,7 @@ async fn unknown_key_is_fetched_once_but_not_for_every_request() {
     for _ in 0..50 {
         assert_eq!(push(&auth, &rsa(Some("made up"))).await, refused(401, "Unknown key ID"));
     }
-    // If the test runs slowly, the sidecar may fetch the issuer's keys several times, but not for each request with an
-    // unknown key.
+    // Allow several key fetches, because the test may run slowly, but not one fetch per request.
     assert!(publisher.asked.load(SeqCst) - before < 25);
 }
 

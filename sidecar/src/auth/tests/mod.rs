@@ -1,4 +1,4 @@
-//! Tests of authentication. The keys in `keys/` are for tests only and open nothing.
+//! Tests of authentication. The keys in `keys/` are for tests only.
 
 mod algorithms;
 mod jwks;
@@ -51,7 +51,7 @@ fn signed(algorithm: Algorithm, id: Option<&str>, claims: &Value) -> String {
     jsonwebtoken::encode(&head, claims, &private_key(algorithm)).unwrap()
 }
 
-/// Signs with [`SECRET`].
+/// Returns a token signed with [`SECRET`].
 pub fn token(claims: &Value) -> String {
     signed(Algorithm::HS256, None, claims)
 }
@@ -60,7 +60,7 @@ fn admin() -> Value {
     json!({ "sub": "alice", "role": "admin" })
 }
 
-/// Authorizes a push request whose header `Authorization` has the value `authorization`.
+/// Authorizes a push that has the given `Authorization` header.
 async fn push(auth: &Auth, authorization: &str) -> Result<Identity, Problem> {
     let mut headers = HeaderMap::new();
     headers.insert(header::AUTHORIZATION, HeaderValue::from_bytes(authorization.as_bytes()).unwrap());

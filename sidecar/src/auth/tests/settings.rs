@@ -1,4 +1,4 @@
-//! Invalid settings are refused at the start.
+//! Tests that the sidecar refuses to start with invalid authentication settings.
 
 use super::*;
 use crate::config::Config;
