@@ -1,18 +1,16 @@
 //! Combines the pushes or acknowledgments of several clients into one transaction, because a commit costs more than
 //! storing a message.
 //!
-//! If no call to PostgreSQL is running, a request is sent immediately. Requests that arrive during a call are sent
-//! together in the next call, so no request waits for a timer.
+//! If no call to PostgreSQL is running, a request is sent immediately. Requests that arrive during a database call are
+//! sent together in the next one, without a fixed delay.
 //!
-//! - Two calls that run at the same time never contain requests for the same partition, and the requests for a
-//!   partition stay in order. So if another transaction has locked a partition, only requests for this partition wait.
-//!   Partitions are compared by their hashes, called conflict keys.
-//! - While a database call runs, a second one starts only if enough messages or acknowledgments wait
-//!   ([`MIN_ITEMS_OF_SECOND_CALL`]), or if the first call is slow ([`SLOW_CALL`]).
-//! - If the database is a router, which forwards calls to several PostgreSQL servers (shards), a call contains only
-//!   requests for one shard. Otherwise one shard could commit its part of a call that another shard refuses.
-//! - If PostgreSQL refuses a call, each of its requests is repeated in its own call, so that only the invalid request
-//!   fails. A call is not repeated if it is unknown whether it was committed.
+//! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A locked partition
+//!   does not block later requests for other partitions. Partitions are compared by their hashes, called conflict keys.
+//! - A second concurrent database call starts only if the first is slow ([`SLOW_CALL`]), or if at least
+//!   [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting. On a router, batches of any size run concurrently.
+//! - On a router, each batch goes to a single shard, because one shard could commit while another fails.
+//! - If PostgreSQL refuses a batch of requests, each request is retried alone, so that only the invalid one fails. A
+//!   batch of requests is not retried if PostgreSQL may have committed it.
 
 mod ack;
 mod push;
@@ -46,7 +44,7 @@ const MAX_LOOKAHEAD: usize = 4096;
 /// The kind of requests that are combined: pushes or acknowledgments.
 pub trait Kind: Send + 'static {
     type Answer: Send + 'static;
-    /// The SQL statement that handles several requests, which it gets as a JSON array.
+    /// The SQL statement that handles a batch of requests, passed as a JSON array.
     const STATEMENT: Statement;
     const OPERATION: Operation;
 
@@ -57,10 +55,11 @@ pub trait Kind: Send + 'static {
 /// A request that can share a transaction with other requests.
 pub struct Request {
     tenant: Tenant,
-    /// Hashes of the partitions that the request changes. Requests with a common hash are not sent at the same time.
+    /// Hashes of the partitions that the request changes. Requests for the same partition never run in concurrent
+    /// database calls.
     conflict_keys: Vec<u64>,
-    /// Requests with the same shard key belong to the same shard of a router. `None` if the request may concern several
-    /// shards.
+    /// Requests with the same shard key belong to the same shard of a router. The shard key is `None` if the request
+    /// may involve several shards.
     shard_key: Option<u64>,
     items: usize,
     /// The messages or acknowledgments of the request as JSON values, separated by commas.
@@ -85,8 +84,8 @@ pub struct Batcher<K: Kind> {
 }
 
 impl<K: Kind> Batcher<K> {
-    /// Starts a task that sends requests to PostgreSQL, with at most `max_calls` calls at the same time, and in
-    /// addition at most `max_slow_calls` slow calls.
+    /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. Up to
+    /// `max_slow_calls` slow database calls do not count towards `max_calls`.
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
@@ -103,12 +102,12 @@ impl<K: Kind> Batcher<K> {
         Batcher { requests }
     }
 
-    /// Sends a request to PostgreSQL together with other requests. If the caller drops the returned future while the
-    /// request still waits for its database call, the request is not sent.
+    /// Sends a request to PostgreSQL together with other requests. Dropping the returned future cancels the request,
+    /// unless it was already sent to PostgreSQL.
     pub async fn submit(&self, request: Request) -> Result<K::Answer, CallError> {
         let (reply, answer) = oneshot::channel();
         self.requests.send(WaitingRequest { request, reply }).map_err(|_| CallError::NoConnection)?;
-        // The result is missing only if the task that called PostgreSQL has panicked.
+        // The reply channel closes without a result only if the database call panicked.
         answer.await.unwrap_or(Err(CallError::Lost))
     }
 }
@@ -170,14 +169,14 @@ impl<K: Kind> Dispatcher<K> {
         let slow = self.calls.values().filter(|call| call.slow_from <= Instant::now()).count();
         let calls = self.calls.len() - slow.min(self.max_slow_calls);
         let is_router = self.database.may_be_router();
-        // On a router, start further calls for few items too, so that the queues of a shard do not wait for other shards.
+        // On a router, send even small batches concurrently, so that one shard does not delay the others.
         if calls >= self.max_calls || (calls > 0 && self.waiting_items < MIN_ITEMS_OF_SECOND_CALL && !is_router) {
             return None;
         }
         let mut batch: Vec<WaitingRequest<K>> = Vec::new();
         let (mut items, mut bytes, mut position) = (0, 0, 0);
-        // Conflict keys (hashes of the partitions) of requests that must wait. Later requests with the same conflict
-        // key must also wait, so that the requests for a partition stay in order.
+        // Hashes of the partitions that have a blocked request. A request must not overtake a blocked request for the
+        // same partition.
         let mut blocked: HashSet<u64> = HashSet::new();
         while let Some(WaitingRequest { request, reply }) = self.waiting.get(position) {
             if reply.is_closed() {
@@ -252,8 +251,7 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Returns the shard key of a request: the hash of the value that all its items have in common, or `None` if their
-/// values differ.
+/// Returns the hash of the first value if all `values` are equal, and otherwise `None`.
 fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option<u64> {
     let first = values.next()?;
     values.all(|value| value == first).then(|| hash(first))
@@ -262,7 +260,7 @@ fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option
 /// Returns the conflict keys of a request: the hashes of its partitions, without duplicates.
 fn conflict_keys(partitions: impl Iterator<Item = impl Hash>) -> Vec<u64> {
     let mut keys: Vec<u64> = partitions.map(hash).collect();
-    // Sort the hashes to remove duplicates, because a request may name a hundred thousand partitions.
+    // Remove duplicates by sorting, which is fast even for a request with 100,000 partitions.
     keys.sort_unstable();
     keys.dedup();
     keys

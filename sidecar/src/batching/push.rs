@@ -33,7 +33,7 @@ impl Kind for Push {
 }
 
 impl Push {
-    /// Creates a request from messages whose names and payloads were already checked.
+    /// Creates a push request from messages that were already validated.
     pub fn request(caller: &Caller, items: &[PushItem<'_>]) -> Request {
         let mut json = String::new();
         for item in items {
