@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use tokio_postgres::config::{Config, Host, SslMode};
 
 /// Reads a connection string that is a URL or `key=value` pairs. Also supports the options `sslrootcert`, `verify-ca`
-/// and `verify-full`, which the database driver does not know. Returns an error if the connection string is invalid.
-/// The error contains neither user nor password.
+/// and `verify-full`, which the database driver does not know. The error for an invalid connection string contains
+/// neither user nor password.
 pub fn read(url: &str) -> Result<(Config, Trust), String> {
     let mut url = url.to_owned();
     let mode = take_option(&mut url, "sslmode");
@@ -53,8 +53,7 @@ fn parse(url: &str) -> Result<Config, String> {
     if is_url(url) && !url.starts_with("postgresql://") && !url.starts_with("postgres://") {
         return Err(invalid("a connection string begins with postgresql://, or is host=… user=… dbname=…"));
     }
-    // Refuse a URL with two `@`, because the driver would treat a part of the password as the host name, which is
-    // logged.
+    // Refuse a URL with two `@`, because part of the password would be logged as the host name.
     if is_url(url) && url.matches('@').count() > 1 {
         return Err(invalid(&format!("the URL has more than one @; {hint}")));
     }

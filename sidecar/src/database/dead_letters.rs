@@ -2,22 +2,21 @@
 
 use crate::database::Statement;
 
-/// Lists dead letters. The parameters are the filters of `dlq_list`, `after`, the limit, and whether to redact
-/// payloads. Returns a JSON object with the keys `total`, `records` and `next`.
+/// Lists dead letters. The parameters are the filters of `queen.dlq_list`, the page position `after`, the page size,
+/// and whether to redact payloads. Returns a JSON object with the keys `total`, `records` and `next`.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
-/// Lists dead letters like [`LIST`], with a JSON path as an additional parameter, which their payloads must match.
+/// Like [`LIST`], but lists only dead letters whose payload matches a JSON path.
 pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
-/// Lists the failures that dead letters have in common. The parameters are those of [`LIST`] without the last one.
+/// Lists dead letters grouped by fingerprint. Takes the same parameters as [`LIST`], except the redaction flag.
 pub const FAILURES: Statement = include_str!("../../sql/dlq_failures.sql");
-/// Returns one dead letter, and all actions on it.
+/// Returns one dead letter with its history.
 pub const RECORD: Statement = include_str!("../../sql/dlq_record.sql");
 pub const STATS: Statement = include_str!("../../sql/dlq_stats.sql");
 pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
 /// Lists replay plans, the newest first.
 pub const PLANS: Statement = include_str!("../../sql/replay_plans.sql");
-/// Lists the dead letters of a replay plan. The parameters are the id of the replay plan, the state of the dead letters
-/// or NULL for all states, the number `n` of the last dead letter on the previous page or NULL, and the maximum number
-/// of dead letters.
+/// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by state. `$3` is
+/// the value of `next` from the previous page, or NULL for the first page.
 pub const PLAN_RECORDS: Statement = r#"
     SELECT json_build_object(
                'next', CASE WHEN count(*) = $4::int THEN max(r.n) END,
@@ -28,8 +27,8 @@ pub const PLAN_RECORDS: Statement = r#"
                    'toOffset', r.to_offset, 'now', r.progress, 'failedAgainAs', r.failed_again_as) ORDER BY r.n), '[]'))::text
       FROM queen.dlq_plan_records($1, $2, $3, $4) r"#;
 pub const PLAN: Statement = "SELECT queen.dlq_plan_status($1)::text";
-/// Creates a replay plan from the JSON body of `POST /api/v1/dlq/plans`. If the JSON body lacks a key, the argument of
-/// `queen.dlq_plan` with this name has its default value.
+/// Creates a replay plan from the JSON body of `POST /api/v1/dlq/plans`. Keys missing from the request body get the
+/// defaults of `queen.dlq_plan`.
 pub const MAKE_PLAN: Statement = r#"
     SELECT queen.dlq_plan(r.reason, r.remediation, r.ids, r.filter, r."toQueue", r."toPartition", coalesce(r.rate, 10),
                           coalesce(r.canary, 10), coalesce(r."autoWiden", false), coalesce(r."expiresIn", '24 hours'),
@@ -37,13 +36,13 @@ pub const MAKE_PLAN: Statement = r#"
       FROM json_to_record($1::json) AS r(
                reason text, remediation text, ids uuid[], filter jsonb, "toQueue" text, "toPartition" text, rate numeric,
                canary int, "autoWiden" boolean, "expiresIn" interval, "maxRecords" int, "dryRun" boolean, repair json)"#;
-/// Returns the results of users' functions that summarise the dead letters of a plan, such as the number of failed
-/// orders (queue option `deadLetterEffect`). The parameter is the JSON body of `POST /api/v1/dlq/plans`.
+/// Summarises a replay plan's dead letters with the SQL function named in the queue option `deadLetterEffect`. The
+/// parameter is the JSON body of `POST /api/v1/dlq/plans`.
 pub const EFFECT: Statement = "SELECT coalesce(json_agg(e), '[]')::text \
           FROM json_to_record($1::json) AS r(ids uuid[], filter jsonb) CROSS JOIN queen.dlq_effect(r.ids, r.filter) e";
 pub const APPROVE: Statement = "SELECT queen.dlq_approve($1, $2)::text";
 pub const RUN: Statement = "SELECT queen.dlq_run($1)::text";
-/// Continues a replay plan after its canary (the first messages, which test the replay).
+/// Continues a replay plan after its canary.
 pub const WIDEN: Statement = "SELECT queen.dlq_widen($1)::text";
 pub const PAUSE: Statement = "SELECT queen.dlq_pause_plan($1)::text";
 pub const RESUME: Statement = "SELECT queen.dlq_resume_plan($1)::text";
@@ -52,8 +51,8 @@ pub const CANCEL: Statement = "SELECT queen.dlq_cancel_plan($1, $2)::text";
 /// exist.
 pub const GROUP: Statement = "SELECT json_build_object('paused', c.paused_at IS NOT NULL)::text FROM queen.consumer_groups c \
           WHERE c.queue = $1 AND c.consumer_group = $2";
-/// Pauses a consumer group in a queue. The parameters of the SQL statement are the queue, the consumer group, and the
-/// reason for the pause. Returns false if the group was already paused.
+/// Pauses the consumer group `$2` of the queue `$1`, with the reason `$3`. Returns false if the group was already
+/// paused.
 pub const PAUSE_GROUP: Statement = "SELECT queen.pause_group($1, $2, $3)::text";
 /// Resumes a consumer group. Returns false if the group was not paused.
 pub const RESUME_GROUP: Statement = "SELECT queen.resume_group($1, $2)::text";
@@ -62,8 +61,8 @@ pub const HAS_QUEUE: Statement = "SELECT EXISTS (SELECT FROM queen.queues WHERE 
 /// /api/v1/dlq/{id}/repair`.
 pub const REPAIR: Statement = "SELECT queen.dlq_repair($1, r -> 'payload', r ->> 'reason', r ->> 'queue', r ->> 'partition')::text \
           FROM (SELECT $2::json) AS body(r)";
-/// Adds a person's note to a failure (dead letters with similar errors), for other people who work on the failure. The
-/// parameter is the JSON body of `POST /api/v1/dlq/notes`.
+/// Attaches an operator's note to the dead letters with a given fingerprint. The parameter is the JSON body of
+/// `POST /api/v1/dlq/notes`.
 pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.fingerprint, n.note)::text \
           FROM json_to_record($1::json) AS n(queue text, \"group\" text, fingerprint text, note text)";
 /// Discards dead letters. The parameter is the JSON body of `POST /api/v1/dlq/discard`. Returns the number of discarded
@@ -71,8 +70,7 @@ pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.finge
 pub const DISCARD: Statement = "SELECT queen.dlq_discard(r.ids, r.cause, r.note, r.filter, coalesce(r.\"dryRun\", false))::text \
           FROM json_to_record($1::json) AS r(ids uuid[], cause text, note text, filter jsonb, \"dryRun\" boolean)";
 
-/// Returns the reason not to continue a replay plan: messages of its canary (the messages that it replays first) have
-/// failed again, or are still pending. Returns `None` if the replay plan can continue.
+/// Returns a warning if canary messages of a replay plan have failed again or are still pending.
 pub fn unproven(status: &serde_json::Value) -> Option<String> {
     let of = |key: &str| status["canary"][key].as_u64().unwrap_or(0);
     let parts = [(of("failedAgain"), "failed again"), (of("stillPending"), "still pending")];

@@ -18,8 +18,7 @@ impl From<tokio_postgres::Error> for CallError {
         match error.as_db_error() {
             // These SQLSTATEs mean that PostgreSQL has ended the session, for example because it is shutting down.
             Some(db) if matches!(db.code().code(), "57P01" | "57P02" | "57P03") => CallError::Lost,
-            // The database is a router, which forwards calls to the PostgreSQL server with the queue. The router has
-            // not reached this server, or has lost the connection to it.
+            // A router raises these SQLSTATEs if it cannot reach a shard, or loses the connection to it.
             Some(db) if db.code().code() == "08001" => CallError::NoConnection,
             Some(db) if db.code().code() == "08006" => CallError::Lost,
             Some(db) => CallError::Refused { state: db.code().code().to_owned(), message: message(db) },
@@ -28,7 +27,7 @@ impl From<tokio_postgres::Error> for CallError {
     }
 }
 
-/// Returns PostgreSQL's error message. For common problems, writes the solution before PostgreSQL's message.
+/// Returns PostgreSQL's error message, preceded by advice if the problem is a common one.
 fn message(error: &DbError) -> String {
     let message = error.message();
     match error.code().code() {
@@ -42,8 +41,8 @@ fn message(error: &DbError) -> String {
     }
 }
 
-/// Returns whether the call has failed because the login lacks a grant. Also checks which routine of PostgreSQL has
-/// raised the error, because functions of the extension use the same SQLSTATE.
+/// Returns whether a statement failed because the database login lacks a privilege. SQLSTATE 42501 alone does not prove
+/// a missing privilege, because queen's functions raise it too.
 pub fn lacks_grant(error: &DbError) -> bool {
     error.code().code() == "42501" && error.routine() == Some("aclcheck_error")
 }
@@ -70,7 +69,7 @@ pub fn describe_pool(error: &PoolError) -> String {
     }
 }
 
-/// Logs problems with connections to PostgreSQL, and the same problem at most once a minute.
+/// Logs database connection problems, each at most once a minute.
 #[derive(Debug)]
 pub struct ProblemLog {
     address: String,

@@ -1,5 +1,5 @@
-//! Checks whether PostgreSQL can serve the sidecar: the extension must exist, and the sidecar's login must have the
-//! role `queen_sidecar` and be able to write.
+//! Checks that queen's extension is installed, that the database is writable, and that the sidecar's login has the role
+//! `queen_sidecar`.
 
 use tokio_postgres::Row;
 
@@ -16,8 +16,7 @@ pub const QUERY: &str = include_str!("../../sql/fitness.sql");
 pub struct DatabaseHealth {
     pub is_connected: bool,
     pub extension: Option<String>,
-    /// The reason why calls fail although PostgreSQL can be reached, and the solution, or `None` if PostgreSQL can
-    /// serve the sidecar.
+    /// Explains why the database is reachable but unusable, and how to fix it.
     pub problem: Option<&'static str>,
 }
 

@@ -1,9 +1,8 @@
 //! Calls PostgreSQL through a pool of connections.
 //!
-//! Each call runs in its own transaction. The sidecar prepares statements, which PgBouncer supports in transaction mode
-//! from version 1.21 on, if its `max_prepared_statements` is not 0. For older versions of PgBouncer,
-//! `QUEEN_PREPARED_STATEMENTS` turns preparing off. Settings such as the tenant are set for the transaction, not for
-//! the session.
+//! Each database call runs in its own transaction. In transaction mode, PgBouncer supports prepared statements only
+//! from version 1.21, with `max_prepared_statements` above 0. For an older PgBouncer, set
+//! `QUEEN_PREPARED_STATEMENTS=false`. Settings such as the tenant are set for the transaction, not for the session.
 
 mod connection_string;
 pub mod dead_letters;
@@ -34,29 +33,28 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Error, NoTls, Row};
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout of queries whose result many clients share.
+/// Timeout of the statistics queries that the sidecar caches.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum size of the result of a query that returns a list.
 const MAX_LISTING_BYTES: usize = 32 << 20;
-/// Maximum size of a query result that is read without reserving memory. The number of connections limits how many
-/// results are in memory without a reservation.
+/// Maximum size of a query result that is read without reserving memory. Small query results need no memory budget,
+/// because each pooled connection reads only one at a time.
 const MAX_UNRESERVED_BYTES: usize = 1 << 20;
 /// If a query result has more bytes than this, the connection is closed after the query, to release the connection's
 /// memory.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
-/// Sets the transaction's tenant and actor (the name of the caller in the audit log). Turns off PostgreSQL's JIT
-/// compilation, because it costs more than it saves. Makes all partitions of new queues ordered, because clients of the
-/// Queen MQ API expect messages in order.
+/// Sets the transaction's tenant and actor. Turns off PostgreSQL's JIT compilation, because it costs more than it
+/// saves. Makes all partitions of new queues ordered, because clients of the Queen MQ API expect messages in order.
 const SETTINGS: Statement = "SELECT set_config('jit', 'off', true), \
           set_config('queen.default_parallel', 'none', true), \
           CASE WHEN $1 <> '' THEN set_config('queen.tenant', $1, true) END, \
           CASE WHEN $2 <> '' THEN set_config('queen.actor', $2, true) END";
 
-/// An SQL statement that returns one text, or no row.
+/// An SQL statement that returns a single `text` value, or no row.
 pub type Statement = &'static str;
 pub type Param<'a> = &'a (dyn SqlParam + Sync);
 
@@ -65,10 +63,10 @@ pub struct Database {
     pool: Pool,
     target: Arc<Target>,
     prepares_statements: bool,
-    /// How long a call waits for a connection.
+    /// Maximum time to wait for a database connection.
     connection_wait: Duration,
     pub response_memory: Budget,
-    /// Limits queries that read many rows to half of the connections, so that pushes and pops do not wait for them.
+    /// Lets expensive queries use at most half of the connection pool, so that they do not delay pushes and pops.
     browsing: Arc<Semaphore>,
     may_be_router: Arc<AtomicBool>,
     problems: Arc<ProblemLog>,
@@ -77,8 +75,8 @@ pub struct Database {
 struct Call<'a> {
     sql: &'a str,
     params: &'a [Param<'a>],
-    /// The tenant and the actor (the name of the caller in the audit log) that are set for the transaction. If
-    /// `settings` is `None`, the call is faster, because it needs no transaction block.
+    /// The tenant and the actor to set for the transaction. A statement without `settings` is faster, because it needs
+    /// no `BEGIN` and `COMMIT`.
     settings: Option<[String; 2]>,
     plan: Plan,
     timeout: Duration,
@@ -88,8 +86,7 @@ struct Call<'a> {
 enum Plan {
     /// PostgreSQL plans the statement once for each connection.
     Prepared,
-    /// PostgreSQL plans the statement for each call, because a query plan that was made for small tables can be a
-    /// thousand times slower when the tables have grown.
+    /// PostgreSQL plans the statement on every call, because a cached query plan can become very slow as tables grow.
     New,
 }
 
@@ -126,8 +123,8 @@ impl Database {
         })
     }
 
-    /// Calls an SQL function for a tenant, and returns its result as text. A call that returns [`CallError::Lost`] may
-    /// have changed the database. A call that returns any error except [`CallError::Lost`] has changed nothing.
+    /// Calls an SQL function for a tenant, and returns its result as text. After an error, the database is unchanged,
+    /// except that [`CallError::Lost`] leaves the outcome unknown.
     pub async fn call(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
         let mut call = Call::new(statement, params, tenant, None);
         if tenant == Tenant::default() {
@@ -148,8 +145,7 @@ impl Database {
         Ok(text(self.run(Call::new(statement, params, tenant, actor)).await?)?.unwrap_or_default())
     }
 
-    /// Calls an SQL function in the same way as [`Database::call_as`]. Must be used for functions that read many rows,
-    /// because it uses only half of the connections for such calls.
+    /// Like [`Database::call_as`], but for expensive SQL functions, which may use only half of the connection pool.
     pub async fn plan_as(
         &self,
         tenant: Tenant,
@@ -173,15 +169,14 @@ impl Database {
         Ok(text(self.run(call.browsing(self.browsing_permit().await?)).await?)?.unwrap_or_default())
     }
 
-    /// Runs a query that returns a list, up to a size limit. Returns the errors of [`Database::call`],
-    /// [`CallError::TooLarge`] if the list is too long, and [`CallError::NoMemory`] if there is no memory for it.
+    /// Runs a query that returns a list, up to a size limit. Fails if the query result exceeds [`MAX_LISTING_BYTES`],
+    /// or if there is no memory for it.
     pub async fn query(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
         Ok(self.read(MAX_LISTING_BYTES, tenant, statement, params).await?.unwrap_or_default())
     }
 
     /// Runs a query for a single object, for example a message or a queue, without a size limit for the result. Returns
-    /// `None` if the object does not exist. Returns the errors of [`Database::call`], and [`CallError::NoMemory`] if
-    /// there is no memory for the object.
+    /// `None` if the query finds no row. Fails if there is no memory for the query result.
     pub async fn find(
         &self,
         tenant: Tenant,
@@ -191,8 +186,7 @@ impl Database {
         self.read(usize::MAX, tenant, statement, params).await
     }
 
-    /// Runs a query whose result many clients share. The query may take up to ten minutes, because it runs only once
-    /// for all clients that need its result.
+    /// Runs a statistics query with a timeout of ten minutes, because all clients share its cached result.
     pub async fn sample(
         &self,
         tenant: Tenant,
@@ -202,8 +196,7 @@ impl Database {
         self.call_within(SAMPLE_TIMEOUT, tenant, statement, params).await
     }
 
-    /// Runs a query. If the result is too long to read it without reserved memory, reserves memory and runs the query
-    /// again.
+    /// Runs a query. If the query result exceeds [`MAX_UNRESERVED_BYTES`], reserves memory and runs the query again.
     async fn read(
         &self,
         max_bytes: usize,
@@ -211,7 +204,7 @@ impl Database {
         statement: Statement,
         params: &[Param<'_>],
     ) -> Result<Option<String>, CallError> {
-        // Add `OFFSET 0`, because PostgreSQL could otherwise run the query twice.
+        // `OFFSET 0` keeps PostgreSQL from inlining the subquery and evaluating it twice.
         let sql = format!(
             "SELECT CASE WHEN octet_length(body) <= ${} THEN body END, octet_length(body) \
              FROM (SELECT body FROM (\n{}\n) AS result(body) OFFSET 0) AS once",
@@ -234,8 +227,8 @@ impl Database {
             if reserved.is_some() {
                 return Err(self.response_memory.count_refusal());
             }
-            // Reserve more memory than the result needs now, because the result may be longer when the query runs
-            // again. Count the result twice, because it is in memory as received and as text.
+            // Reserve extra memory, because the query may return more when it runs again. Reserve memory for two copies
+            // of the query result: the received row and the `String`.
             limit = bytes + bytes / 8;
             reserved = Some(self.response_memory.reserve(2 * limit, Instant::now() + MEMORY_WAIT_TIMEOUT).await?);
         }
@@ -250,8 +243,8 @@ impl Database {
         })
     }
 
-    /// Returns a connection from the pool. Tries again until the time limit of the settings, so that a failover of
-    /// PostgreSQL delays requests instead of failing them.
+    /// Returns a connection from the pool. Keeps trying to connect for `QUEEN_DATABASE_WAIT_SECONDS`, so that a
+    /// failover delays requests instead of failing them.
     async fn connection(&self) -> Result<Object, CallError> {
         let deadline = Instant::now() + self.connection_wait;
         loop {
@@ -263,7 +256,7 @@ impl Database {
         }
     }
 
-    /// Returns a connection from the pool. Waits for other calls until the deadline if all connections are busy.
+    /// Returns a connection from the pool, waiting until `deadline` if all are busy.
     async fn try_connection(&self, deadline: Instant) -> Result<Object, CallError> {
         let timeouts = Timeouts { wait: Some(deadline - Instant::now()), ..self.pool.timeouts() };
         self.pool.timeout_get(&timeouts).await.map_err(|error| {
@@ -286,9 +279,8 @@ impl Database {
                 }
             };
             if result.as_ref().is_err_and(|error| error.as_db_error().is_some()) {
-                // Wait until PostgreSQL has rolled back the failed call, because it reports the error before the
-                // rollback. If a failed pop is repeated on another connection before its rollback, the repeated pop
-                // could find the messages still locked, and return nothing.
+                // Wait for the rollback, because PostgreSQL reports an error before it releases the transaction's
+                // locks. A pop that is retried before the rollback could find its messages still locked.
                 _ = connection.simple_query("").await;
             }
             (result, was_cancelled)
@@ -307,8 +299,8 @@ impl Database {
         }
         let row = result?;
         if was_cancelled {
-            // PostgreSQL also reports success if the cancellation has ended a commit's wait for a synchronous standby.
-            // A failover can undo a commit that the synchronous standby has not confirmed.
+            // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
+            // failover can undo a commit that the synchronous standby has not confirmed.
             return Err(CallError::Lost);
         }
         Ok(row)
@@ -364,21 +356,19 @@ impl Database {
         health
     }
 
-    /// Returns whether the database is a router, which forwards calls to several PostgreSQL servers. Returns true until
-    /// the first health check has answered.
+    /// Returns true if the database is a router, or if no health check has determined this yet.
     pub fn may_be_router(&self) -> bool {
         self.may_be_router.load(Relaxed)
     }
 
-    /// Repeats [`Database::health`] until PostgreSQL can serve the sidecar, so that the log describes problems before
-    /// the first request.
+    /// Checks the database until it is healthy, so that problems are logged even before the first request.
     pub async fn check_until_healthy(self) {
         while !self.health().await.is_healthy() {
             tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
         }
     }
 
-    /// Logs a problem with PostgreSQL, but the same problem at most once a minute.
+    /// Logs a database problem, unless it was already logged in the last minute.
     pub fn warn(&self, problem: &'static str, error: &Error) {
         self.problems.warn(problem, Some(errors::describe(error)));
     }
@@ -389,8 +379,7 @@ impl Database {
         self.target.connect().await
     }
 
-    /// Returns the number of connections, the number of idle connections, and the number of calls that wait for a
-    /// connection.
+    /// Returns the pool's size, its number of idle connections, and its number of waiting callers.
     pub fn pool_status(&self) -> (usize, usize, usize) {
         let status = self.pool.status();
         (status.size, status.available, status.waiting)
@@ -399,7 +388,7 @@ impl Database {
 
 impl<'a> Call<'a> {
     fn new(statement: Statement, params: &'a [Param<'a>], tenant: Tenant, actor: Option<&str>) -> Call<'a> {
-        // Do not set the default tenant, because the sidecar's login may have no right to set tenants.
+        // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
         let tenant = if tenant == Tenant::default() { String::new() } else { tenant.0.to_string() };
         Call {
             sql: statement,
@@ -432,9 +421,8 @@ fn text(row: Option<Row>) -> Result<Option<String>, Error> {
     row.map_or(Ok(None), |row| row.try_get(0))
 }
 
-/// A connection on which a call is running. If the HTTP client disconnects, the statement is cancelled, and the
-/// connection is not used again until PostgreSQL has ended the statement, because clients could otherwise start any
-/// number of statements by connecting and disconnecting.
+/// A database connection that cancels its running statement when dropped. The connection keeps its pool slot until the
+/// statement ends, so that disconnecting HTTP clients cannot pile up statements.
 struct ActiveConnection {
     connection: Option<Object>,
     target: Arc<Target>,
@@ -450,12 +438,12 @@ impl Drop for ActiveConnection {
             // Wait for the result of an empty query, which PostgreSQL returns only after it has ended all earlier
             // statements.
             _ = connection.simple_query("").await;
-            // Close the connection instead of using it again, because it may be inside a transaction, or a late
-            // cancellation could hit the next statement.
+            // Do not reuse the connection: a transaction may still be open, or the cancel request could hit the next
+            // statement.
             drop(Object::take(connection));
             drop(browsing);
         };
-        // Do not wait for the end of the statement if the program is ending, because there is no Tokio runtime then.
+        // During shutdown, there may be no Tokio runtime left to cancel the statement.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(end);
         }

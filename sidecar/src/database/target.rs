@@ -10,12 +10,11 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// Maximum time to wait for a new connection, and for PostgreSQL to cancel a statement.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time without traffic after which the operating system asks PostgreSQL's machine whether it still exists.
+/// Idle time before TCP sends the first keepalive packet to the database host.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time without a sign of life from PostgreSQL's machine after which a connection is closed. A slow statement does not
-/// close the connection, because the operating system of PostgreSQL's machine responds to keepalive packets while
-/// PostgreSQL is busy.
+/// A connection is closed if the database host is silent for this long. Slow statements cause no TCP timeout, because
+/// the database host still answers keepalive packets.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone)]
@@ -39,8 +38,7 @@ impl Target {
         if hosts > 1 && config.get_target_session_attrs() == TargetSessionAttrs::Any {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         }
-        // Divide the time for connecting by the number of hosts, because the driver tries one host after the other, and
-        // a host that does not respond could otherwise use up all the time.
+        // Split the connect timeout among the database hosts, so that a dead host leaves time to try the next.
         let timeout = CONNECT_TIMEOUT / hosts as u32;
         config.connect_timeout(config.get_connect_timeout().map_or(timeout, |given| timeout.min(*given)));
         config.keepalives_idle(KEEPALIVE_IDLE);

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// Which certificates of PostgreSQL the sidecar accepts. The trusted certificate authorities are those in the given
-/// file or, without a file, those of the operating system.
+/// Which certificates of PostgreSQL the sidecar accepts. Trusted certificate authorities come from the `sslrootcert`
+/// file, or by default from the operating system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trust {
     /// Accept all certificates, as libpq does with `sslmode=prefer`.
@@ -60,7 +60,8 @@ fn authorities(file: Option<&Path>) -> Result<rustls::RootCertStore, String> {
     Ok(roots)
 }
 
-/// Accepts certificates for every host name. If no authority is configured, accepts all certificates.
+/// A certificate verifier that ignores the host name. Without a certificate authority, the verifier accepts all
+/// certificates.
 #[derive(Debug)]
 struct AnyHostName {
     authority: Option<Arc<WebPkiServerVerifier>>,
@@ -79,7 +80,7 @@ impl ServerCertVerifier for AnyHostName {
         use rustls::CertificateError::{NotValidForName, NotValidForNameContext};
         let Some(authority) = &self.authority else { return Ok(ServerCertVerified::assertion()) };
         match authority.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // Accept a wrong host name, which is checked last, so all other parts of the certificate are valid.
+            // rustls checks the host name last, so a certificate that fails on its name is otherwise valid.
             Err(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
                 Ok(ServerCertVerified::assertion())
             }
