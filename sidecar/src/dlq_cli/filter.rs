@@ -62,8 +62,8 @@ impl Selection {
     }
 }
 
-/// Returns an error if the queue or its consumer group does not exist. Commands call this function when they find no
-/// dead letters, because the reason could be a misspelt name.
+/// Returns an error if the queue or its consumer group does not exist. Checking the names lets a command tell a
+/// misspelt queue or group from one without dead letters.
 pub async fn check_names(db: &Session, queue: Option<&str>, group: Option<&str>) -> Result<(), Failure> {
     let Some(queue) = queue else { return Ok(()) };
     if db.call(HAS_QUEUE, &[&queue]).await? != true {

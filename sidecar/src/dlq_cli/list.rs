@@ -39,7 +39,7 @@ impl List {
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()
-            // Check whether another page exists, because a full page has the key `next` even if it is the last page.
+            // Check that the next page has dead letters, because `next` is also set if the last page is exactly full.
             && !rows(&self.page(db, Some(next), 1).await?, "records").is_empty()
         {
             more = format!("more: --after {next}");

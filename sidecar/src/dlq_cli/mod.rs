@@ -1,7 +1,6 @@
 //! `queen dlq …`: commands for dead letters.
 //!
-//! The commands connect to PostgreSQL directly instead of to a sidecar, so that the audit log contains the operator's
-//! own login.
+//! `queen dlq` connects directly to PostgreSQL, so that the audit log records the operator's own login.
 
 mod discard;
 mod events;

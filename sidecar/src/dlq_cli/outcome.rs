@@ -6,12 +6,12 @@ use axum::http::StatusCode;
 use queen_core::ErrorKind;
 use std::process::ExitCode;
 
-/// Tells an operator which role the login needs. Does not suggest the role `queen_sidecar`, because members of
-/// `queen_sidecar` can act in the name of other people.
+/// The error text for an operator whose database login lacks a role. Does not suggest the role `queen_sidecar`, because
+/// members of `queen_sidecar` can act in the name of other people.
 const NO_ROLE: &str =
     "the login has no role for this: GRANT queen_viewer (to look) or queen_operator (to act) TO the login";
 
-/// SQL functions that PostgreSQL's error hints mention, each with the command of `queen dlq` that does the same.
+/// Maps SQL names in PostgreSQL's error hints to the equivalent commands and flags of `queen dlq`.
 const COMMANDS: [(&str, &str); 4] = [
     ("queen.dlq_approve", "queen dlq approve PLAN"),
     ("queen.dlq_repair", "queen dlq repair"),

@@ -106,7 +106,7 @@ impl Plan {
             filter["overtaken"] = "no".into();
         }
         self.repair = self.repair_file.as_deref().map(read_payload).transpose()?;
-        // Make a dry run first, because the command must not create a plan without dead letters.
+        // Do a dry run first, to avoid creating an empty replay plan.
         let is_dry_run = std::mem::replace(&mut self.dry_run, true);
         let mut plan = self.create(db).await?;
         if plan["planned"] == 0 {

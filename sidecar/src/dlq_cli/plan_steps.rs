@@ -12,8 +12,8 @@ use serde_json::Value;
 use std::io::IsTerminal;
 use uuid::Uuid;
 
-/// Replays dead letters of the replay plans that are running, for a quarter of a second. Commands that wait for a plan
-/// also run it themselves, so that the plan makes progress even without a sidecar or background worker.
+/// Advances all running replay plans for 250 ms. `queen dlq` runs replay plans itself while it waits, so it needs no
+/// sidecar or background worker.
 const RUN_REPLAYS: &str = "CALL queen.run_replays(250)";
 
 /// Arguments of `queen dlq approve` and `queen dlq cancel`.
@@ -94,8 +94,8 @@ pub fn print_status(db: &Session, status: &Value) -> Outcome {
     db.print(status, || summary(status))
 }
 
-/// Replays messages of a plan, and shows the progress until the plan stops. Returns an error if the plan was paused or
-/// cancelled, or if some of its messages could not be replayed.
+/// Runs a replay plan until it stops, and shows its progress. Fails if the replay plan was paused or cancelled, or
+/// could not replay some messages.
 async fn wait_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Outcome {
     let bar = progress_bar(&status);
     while status["state"] == "running" {
@@ -132,14 +132,14 @@ fn count(status: &Value, key: &str) -> u64 {
     status[key].as_u64().unwrap_or(0)
 }
 
-/// Returns how many dead letters of a plan have each result, such as `5 moved, 1 failed`.
+/// Summarises the outcome of a replay plan, such as `5 moved, 1 failed`.
 fn results(status: &Value) -> String {
     let results = ["moved", "duplicate", "failed", "gone", "refused"].map(|key| (count(status, key), key));
     let results = results.iter().filter(|(count, _)| *count > 0).map(|(count, key)| format!("{count} {key}"));
     results.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns a text that describes the state of a replay plan, and the next command for it.
+/// Describes the state of a replay plan, and suggests the operator's next command.
 pub fn summary(status: &Value) -> String {
     let of = |key: &str| short(&status[key]);
     let mut lines = vec![
@@ -186,9 +186,7 @@ pub fn summary(status: &Value) -> String {
     lines.join("\n").replace("; \n", "\n")
 }
 
-/// Returns a text with the commands that resume paused consumer groups, if these groups keep messages of a replay
-/// plan's canary (the messages that the plan replays first) pending. Returns `None` if no paused group keeps messages
-/// pending.
+/// If canary messages are waiting for paused consumer groups, returns the commands to resume those groups.
 pub fn paused_groups(status: &Value) -> Option<String> {
     let resume = |group: &Value| {
         format!("queen dlq resume-group {} {}", quoted(&group["queue"]), quoted(&group["consumerGroup"]))
@@ -198,8 +196,7 @@ pub fn paused_groups(status: &Value) -> Option<String> {
     is_waiting.then(|| format!("the group is paused: {}", commands.join("; ")))
 }
 
-/// Returns the command that the operator should run after a replay plan has replayed its first messages (the canary),
-/// and the reason for this command.
+/// Tells the operator which command to run after a replay plan's canary, and why.
 fn step_after_canary(status: &Value) -> String {
     let plan = text(&status["planId"]);
     let Some(reason) = unproven(status) else { return format!("continue: queen dlq widen {plan}") };
@@ -217,7 +214,7 @@ fn step_after_canary(status: &Value) -> String {
     format!("{reason}, look again: queen dlq plan --status {plan}")
 }
 
-/// Returns a name with the quotes that it needs as an argument in a shell.
+/// Quotes a name for the shell, if necessary.
 fn quoted(name: &Value) -> String {
     let name = short(name);
     let is_plain = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));

@@ -54,8 +54,7 @@ impl Repair {
     }
 }
 
-/// Reads a payload from a file. Removes the line end that editors add, so that the payload has the same hash as the
-/// approved one.
+/// Reads a payload from a file. Trims whitespace, so that an editor's final newline does not change the payload's hash.
 pub fn read_payload(file: &Path) -> Result<Box<RawValue>, Failure> {
     let payload =
         if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };

@@ -1,4 +1,4 @@
-//! The database connection of a command, and its output.
+//! Connects the `queen dlq` commands to the database, and prints their output.
 
 use crate::database::{Param, Statement, Target, typed};
 use crate::dlq_cli::outcome::{Failure, Outcome};
@@ -54,8 +54,8 @@ impl Session {
         }
     }
 
-    /// Prints a note for the user on standard error if the output is JSON, because other output already contains the
-    /// note.
+    /// Prints a note on standard error, but only with `--json`. Without `--json`, the caller includes the note in its
+    /// normal output.
     pub fn note_beside_json(&self, note: &str) {
         if self.prints_json {
             eprintln!("queen: {note}");
@@ -67,7 +67,7 @@ pub fn json_text(value: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string(value).map_err(|error| Failure::failed(error.to_string()))
 }
 
-/// Parses an argument that is the id of a plan or a dead letter.
+/// Parses the id of a replay plan or a dead letter.
 pub fn id(text: &str) -> Result<Uuid, String> {
     crate::http::ids::parse(text).ok_or_else(|| "not a UUID".to_owned())
 }

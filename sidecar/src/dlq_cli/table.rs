@@ -5,7 +5,7 @@ use comfy_table::{Cell, CellAlignment, Table};
 use serde_json::Value;
 
 const MAX_CELL_CHARS: usize = 48;
-/// Maximum number of characters in the last cell of a table row, which is the longest one.
+/// Maximum width of a table's last column, in characters.
 const MAX_LAST_CELL_CHARS: usize = 240;
 
 /// Formats rows as a table. `columns` contains the JSON key of each column, separated by spaces. The heading of a
