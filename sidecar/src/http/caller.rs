@@ -10,9 +10,9 @@ pub struct Caller {
     pub tenant: Tenant,
     /// The authenticated subject of the token, or `None` if the token has no subject, or if authentication is off.
     pub subject: Option<String>,
-    /// Whether the client may see payloads of queues whose dead letters are redacted or encrypted.
+    /// Whether the client may see payloads that are otherwise redacted or encrypted.
     pub may_change: bool,
-    /// Whether the client may change queue options for approvals and retention.
+    /// Whether the client may change the queue options for replay approvals and retention.
     pub may_govern: bool,
     pub client: Client,
     /// The memory that is reserved for the request's body, or `None` if the body is small.

@@ -1,8 +1,7 @@
-//! Detects that a client has disconnected, even if the sidecar has not read all bytes that the client sent before.
+//! Detects that a client has disconnected, even if its socket still has unread bytes.
 //!
-//! The HTTP library does not notice that a client has disconnected: while a request is in progress, the library does
-//! not read the bytes of the next request, and so does not reach the end of the connection. The kernel reports the end
-//! of a connection even if bytes are unread (`EPOLLRDHUP`, `EPOLLHUP`).
+//! hyper can miss a disconnect while it handles a request, because it does not read the socket to its end. The kernel
+//! reports the end of a connection even if bytes are unread (`EPOLLRDHUP`, `EPOLLHUP`).
 //!
 //! A client that has closed only its sending side of the connection also counts as disconnected.
 
@@ -15,11 +14,10 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
-/// The event for which a socket is registered, so that the kernel reports the end of its connection.
+/// The Tokio readiness event that the sidecar uses to detect a closed socket.
 const DISCONNECTED: Interest = Interest::PRIORITY;
 
-/// The socket of a client connection, from which the HTTP library reads while [`Client`] waits for the end of the
-/// connection.
+/// A client's socket, shared so that [`Client`] can watch for a disconnect while hyper reads.
 #[derive(Debug)]
 pub struct Socket(Arc<TcpStream>);
 

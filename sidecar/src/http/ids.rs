@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-/// Parses a UUID in every form that PostgreSQL accepts: in upper case, in braces, and with hyphens at other places.
+/// Parses a UUID as leniently as PostgreSQL, allowing upper case, braces, and extra or missing hyphens.
 pub fn parse(text: &str) -> Option<Uuid> {
     let text = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')).unwrap_or(text);
     Uuid::try_parse(&text.replace('-', "")).ok()

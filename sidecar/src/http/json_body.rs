@@ -7,16 +7,15 @@ use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
 
-/// Maximum number of elements in a list of a request, because a parsed element needs a hundred bytes of memory, even if
-/// it has only two bytes in the body.
+/// Maximum length of a JSON array in a request. Parsing can turn a two-byte array element into a hundred bytes of
+/// memory.
 pub const MAX_ELEMENTS: usize = 100_000;
 
-/// Keys whose lists may have at most [`MAX_ELEMENTS`] elements. Lists inside payloads may be longer, because payloads
-/// are not parsed.
+/// The arrays under these keys of a request body may have at most [`MAX_ELEMENTS`] elements. Arrays inside payloads
+/// have no length limit, because payloads are not parsed.
 const LIMITED_LISTS: [&str; 6] = ["items", "acknowledgments", "operations", "requiredLeases", "ids", "traceNames"];
 
-/// By mistake, clients often send only the list that belongs to one of these keys, instead of an object with the key
-/// and the list.
+/// Keys to suggest in the error if a client sends a bare array instead of an object such as `{"items": […]}`.
 const MAIN_LISTS: [&str; 2] = ["items", "acknowledgments"];
 
 /// Returns 400 if the body is not UTF-8.
@@ -24,8 +23,8 @@ pub fn text(body: &Bytes) -> Result<&str, Problem> {
     std::str::from_utf8(body).map_err(|_| Problem::bad_body("not UTF-8"))
 }
 
-/// Reads a JSON object from a request body. Returns for each key in `keys` the JSON text of its value, or `None` if the
-/// key is missing or null. Returns 400 if the body is not a JSON object, or if a list is too long.
+/// Reads a JSON object from a request body. Returns the raw JSON value of each key in `names`, or `None` for a missing
+/// or null value. Returns 400 if the body is not a JSON object, or if one of the [`LIMITED_LISTS`] is too long.
 pub fn object<'a, const N: usize>(
     body: &'a str,
     names: &'static [&'static str; N],
@@ -55,8 +54,8 @@ pub fn optional_object<'a, const N: usize>(
     if text.trim().is_empty() { Ok([None; N]) } else { object(text, names) }
 }
 
-/// Reads a JSON object like [`object`], but refuses unknown keys. Must only be used for routes that Queen MQ does not
-/// have, because clients of Queen MQ may send unknown keys.
+/// Reads a JSON object like [`object`], but refuses unknown keys. Routes of the Queen MQ API must not use this
+/// function, because their clients may send unknown keys.
 pub fn strict_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
@@ -75,15 +74,14 @@ pub fn strict_optional_object<'a, const N: usize>(
     if matches!(text(body)?.trim(), "" | "null") { Ok([None; N]) } else { strict_object(body, names) }
 }
 
-/// Reads the value of an optional key, which must be a string. Returns 400 if the value is not a string.
+/// Reads an optional JSON string, and returns 400 for any other type.
 pub fn string(raw: Option<&str>, name: &str) -> Result<Option<String>, Problem> {
     let Some(raw) = raw else { return Ok(None) };
     let text = payload::text(raw).ok_or_else(|| Problem::bad_body(format!("{name} must be a string")))?;
     Ok(Some(text.into_owned()))
 }
 
-/// Reads the value of an optional key, which must be true or false. A missing key means false. Returns 400 if the value
-/// is neither true nor false.
+/// Reads a JSON boolean that defaults to false, and returns 400 for any other type.
 pub fn flag(raw: Option<&str>, name: &str) -> Result<bool, Problem> {
     match raw {
         Some("true") => Ok(true),
@@ -103,8 +101,8 @@ pub fn check_json(body: &str) -> Result<(), Problem> {
     })
 }
 
-/// Returns the error for a body that is JSON but not an object. If `list` is a key, the error says that the body must
-/// be an object with a list under this key.
+/// Returns the error for a body that is JSON but not an object. With `list` set to `items`, for example, the error
+/// suggests `{"items": […]}`.
 pub fn not_an_object(list: Option<&str>) -> Problem {
     Problem::bad_body(match list {
         Some(list) => format!("the body must be an object {{\"{list}\": […]}}"),
@@ -120,8 +118,7 @@ pub fn bad_payload(error: PayloadError) -> Problem {
     Problem::bad_body(item.unwrap_or(&text))
 }
 
-/// Checks that a body, if it is a JSON object, has no unknown keys. Returns 400 with a list of the known keys if the
-/// body has an unknown key.
+/// Returns 400 with a list of the known keys if the body has an unknown key.
 pub fn check_keys(body: &str, names: &[&str]) -> Result<(), Problem> {
     if serde_json::Deserializer::from_str(body).deserialize_map(KnownKeys(names)).is_ok() {
         return Ok(());
@@ -132,7 +129,7 @@ pub fn check_keys(body: &str, names: &[&str]) -> Result<(), Problem> {
     }))
 }
 
-/// Makes serde read a JSON object and stop at the first unknown key, because there may be millions of them.
+/// A serde visitor that stops at an object's first unknown key, because a request may contain millions of keys.
 struct KnownKeys<'n>(&'n [&'n str]);
 
 impl<'de> Visitor<'de> for KnownKeys<'_> {
@@ -152,13 +149,11 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
     }
 }
 
-/// Checks that a list has at most [`MAX_ELEMENTS`] elements, before it is parsed. Also counts the `items` of each
-/// element in `operations`. Accepts a value that is not a list, because parsing it later returns a better error.
-/// Returns 400 with the limit if the list is too long.
+/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. In the array `operations`, the nested `items`
+/// count as elements too. Ignores values that are not arrays, because the parser later reports a better error for them.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
     let mut count = 0;
-    // A list of at most `2 * MAX_ELEMENTS` bytes cannot contain more than `MAX_ELEMENTS` elements, because each element
-    // needs at least two bytes with its comma.
+    // A short JSON text cannot have too many elements, because each takes at least two bytes with its comma.
     if list.len() > 2 * MAX_ELEMENTS {
         ElementCounter { with_items: name == "operations", count: &mut count }.read(list);
     }
@@ -169,7 +164,7 @@ pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
 }
 
 struct ElementCounter<'s> {
-    /// Whether the counted list contains operations, so that the `items` of each operation are counted, too.
+    /// Whether to also count the `items` nested in each array element.
     with_items: bool,
     count: &'s mut usize,
 }

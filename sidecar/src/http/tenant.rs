@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// The header with the tenant, which a trusted proxy sets.
 pub const HEADER: &str = "x-queen-tenant";
 
-/// A tenant. Different tenants can have queues with the same names.
+/// The id of a tenant. Different tenants can have queues with the same names.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct Tenant(pub Uuid);
 
@@ -19,11 +19,10 @@ impl Default for Tenant {
 
 impl Tenant {
     /// Reads the tenant of a request from its headers. Returns the default tenant if the header [`HEADER`] is missing
-    /// or empty. Returns 400 if the header occurs twice, or is not a UUID with 36 characters.
+    /// or empty. Returns 400 if the tenant header occurs twice, or is not a UUID of 36 characters.
     pub fn from_headers(headers: &HeaderMap) -> Result<Tenant, Problem> {
         let mut values = headers.get_all(HEADER).iter();
-        // Refuse a request with two headers for the tenant, because the proxy has added its own header without removing
-        // the client's header.
+        // Refuse a request with two tenant headers, because one may come from the client instead of the trusted proxy.
         let text = match (values.next(), values.next()) {
             (None, _) => Some(""),
             (Some(value), None) => value.to_str().ok().map(str::trim),
