@@ -1,5 +1,4 @@
-//! Asks PostgreSQL which queues were changed by commits of any client, and wakes the pops that wait for messages of
-//! these queues.
+//! Wakes long polls when PostgreSQL reports a commit that has changed their queue.
 
 use super::Pops;
 use super::next_delivery::{self, Which};
@@ -13,9 +12,9 @@ use uuid::Uuid;
 /// Maximum time that a call of `queen.wait_changes` waits for commits. If the sidecar is killed during
 /// `queen.wait_changes`, PostgreSQL notices this only when the call ends.
 const MAX_WAIT_MS: i32 = 10_000;
-/// Pause between two calls of `queen.wait_changes`, so that one call reports many commits of a busy database.
+/// Pause between two calls of `queen.wait_changes`, so that a busy database reports its commits in batches.
 const PAUSE: Duration = Duration::from_millis(1);
-/// First and longest pause before the sidecar connects to PostgreSQL again.
+/// Initial and maximum backoff for reconnecting to PostgreSQL.
 const RECONNECT_PAUSE: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
 #[derive(Deserialize)]
@@ -23,7 +22,7 @@ struct Changes {
     position: String,
     #[serde(default)]
     queues: Vec<ChangedQueue>,
-    /// If true, every queue may have changed, because PostgreSQL does not know which queues have changed.
+    /// True if PostgreSQL cannot tell which queues have changed.
     #[serde(default)]
     all: bool,
 }
@@ -50,15 +49,14 @@ async fn listen_once(pops: &Pops, pause: &mut Duration) -> Result<(), tokio_post
     let client = pops.0.database.connect().await?;
     let mut position: Option<String> = None;
     loop {
-        // Do not call `queen.wait_changes` while no pop is waiting, because the next call of `queen.wait_changes` also
-        // reports the commits since the previous call.
+        // Stop listening for commits while no pop is waiting. `queen.wait_changes` misses no commit, because it resumes
+        // from `position`.
         while pops.0.queues.is_empty() {
             pops.0.entered.notified().await;
         }
         let call = "CALL queen.wait_changes($1, $2)";
         let row = match client.query_typed_one(call, &[(&position, Type::TEXT), (&MAX_WAIT_MS, Type::INT4)]).await {
-            // Try again if PostgreSQL has cancelled the call, because `statement_timeout` of the sidecar's login is
-            // shorter than the call.
+            // Retry, because a short `statement_timeout` can cancel `queen.wait_changes` while it waits.
             Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
                 tokio::time::sleep(PAUSE).await;
                 continue;

@@ -1,4 +1,4 @@
-//! Reports commits that change a queue to clients that watch the queue, but do not pop its messages.
+//! Lets a client wait for changes to a queue without popping from it.
 
 use super::Pops;
 use super::pop::Target;
@@ -7,7 +7,7 @@ use crate::http::tenant::Tenant;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// Reports the commits that have changed a queue since this value was created.
+/// A subscription to the commits that change a queue.
 pub struct Commits<'a> {
     _place: Place<'a>,
     signal: watch::Receiver<Signal>,
@@ -25,8 +25,8 @@ impl Pops {
 }
 
 impl Commits<'_> {
-    /// Waits until `earliest`, and then until a commit has changed the queue since the last call. Returns `false` if no
-    /// commit changes the queue before the time `deadline`, or if the sidecar shuts down.
+    /// Waits for the next commit that changes the queue, but does not report it before `earliest`. Returns `false` if
+    /// no commit changes the queue before the time `deadline`, or if the sidecar shuts down.
     pub async fn next(&mut self, earliest: Instant, deadline: Instant) -> bool {
         let changed = async {
             sleep_until(earliest).await;

@@ -1,5 +1,4 @@
-//! Implements the queue option `minPopWaitTime`: if a queue has fewer messages than a waiting pop requests, the pop
-//! waits for more messages, but at most for the time in this option.
+//! Implements the queue option `minPopWaitTime`, which lets a long poll wait briefly for a full batch of messages.
 
 use super::Pops;
 use super::pop::{PopRequest, Target};
@@ -30,7 +29,7 @@ struct QueueState {
     pending: Option<i64>,
 }
 
-/// Queues without the option `minPopWaitTime`, each with the time at which the option was read.
+/// Caches which queues have no `minPopWaitTime`, and when each was last checked.
 #[derive(Default)]
 pub struct QueuesWithoutMinWait(Mutex<HashMap<(Tenant, String), Instant>>);
 

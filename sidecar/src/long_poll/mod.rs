@@ -1,13 +1,13 @@
 //! Runs pops, including pops that wait for messages (long polls).
 //!
-//! A waiting pop uses no database connection. Pops that wait for the same messages form a [`wait_queue`], and only one
-//! of them calls PostgreSQL: when it arrives, after a commit that has changed the queue ([`commit_listener`]), and when
-//! a lease or delay ends ([`next_delivery`]).
+//! A waiting pop uses no database connection. Long polls for the same messages form a [`wait_queue`], in which only the
+//! first calls PostgreSQL. A long poll retries after a commit to its queue ([`commit_listener`]), and when a lease or
+//! delay ends ([`next_delivery`]).
 //!
-//! - A pop enters its wait queue before it first calls PostgreSQL, so it misses no commit.
+//! - A long poll subscribes to commits before it first calls PostgreSQL, so it misses none.
 //! - If a client disconnects during its pop, the sidecar ends the lease on the claimed messages, so that other
 //!   consumers get them.
-//! - PostgreSQL claims only messages that fit into the memory that is reserved for the response.
+//! - A pop claims only as many messages as fit into the memory reserved for its response.
 
 mod commit_listener;
 mod commits;
@@ -32,16 +32,14 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use wait_queue::{Key, WaitQueues};
 
-/// Time for which a pop still waits for PostgreSQL's result after its own timeout.
+/// Extra time that a long poll waits for a running database call after the client's timeout.
 const ANSWER_GRACE: Duration = Duration::from_secs(2);
 const RETRY_AFTER_FAILURE: Duration = Duration::from_millis(500);
-/// First and longest pause before a waiting pop tries again to get messages that are due, but whose partition another
-/// transaction has locked.
+/// Initial and maximum backoff of a long poll while another transaction locks the partition with its messages.
 const RETRY_AFTER_DUE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// If a pop calls PostgreSQL within this time after its arrival, it counts as a pop that has not waited.
+/// A pop that reaches PostgreSQL within this time does not backdate the start of a new consumer group.
 const PROMPT: Duration = Duration::from_millis(50);
-/// How much memory is reserved for the response to a pop before its length is known: the first of these sizes for which
-/// enough memory is free.
+/// Amounts of memory that a pop tries to reserve for its response, largest first.
 const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
 
 const RELEASE: Statement = "SELECT queen.release($1)::text";
@@ -59,8 +57,7 @@ struct Shared {
     calls: Semaphore,
     /// Signals that a pop has begun to wait.
     entered: Notify,
-    /// Signals that a waiting pop has found no messages, so that PostgreSQL must be asked for the time of the next
-    /// delivery.
+    /// Signals that a long poll found nothing, so the sidecar must ask PostgreSQL when the next message is due.
     found_nothing: Notify,
     is_closing: watch::Sender<bool>,
 }
@@ -87,8 +84,8 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// If a pop creates a consumer group after waiting at least this long, the new group also gets the messages that
-    /// were pushed while the pop waited.
+    /// If a pop waits at least this long before creating its consumer group, the group's start is backdated to the
+    /// pop's arrival.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }
@@ -120,14 +117,13 @@ impl Pops {
         pops
     }
 
-    /// Pops without waiting for messages. Returns the same errors as [`Database::call`], and [`CallError::NoMemory`].
+    /// Pops without waiting for messages.
     pub async fn pop(&self, request: PopRequest, client: Client) -> Result<Popped, CallError> {
         self.start(Attempt::first(request, client)).await.unwrap_or(Err(CallError::Lost))
     }
 
-    /// Pops, and waits for messages until the timeout, or until `is_paused` becomes true. While PostgreSQL cannot be
-    /// reached, tries again. Returns an error if PostgreSQL refuses the pop, or if there was no memory for its response
-    /// until the timeout.
+    /// Pops, and waits for messages until the timeout, or until `is_paused` becomes true. Retries the pop while
+    /// PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the pop times out waiting for memory.
     pub async fn wait(
         &self,
         request: PopRequest,
@@ -181,8 +177,7 @@ impl Pops {
                     }
                 }
                 Some(answer) => {
-                    // Let the next pop of the wait queue call PostgreSQL immediately, because there may be more
-                    // messages.
+                    // Let the next waiting pop call PostgreSQL immediately, because there may be more messages.
                     *empty_at = None;
                     return answer;
                 }
@@ -195,7 +190,7 @@ impl Pops {
         }
     }
 
-    /// Calls PostgreSQL for a pop. Returns `None` if there is no result by the deadline or shortly after it.
+    /// Runs a pop, or returns `None` if PostgreSQL has not answered shortly after the deadline.
     async fn pop_before(&self, deadline: &mut Deadline, attempt: &Attempt) -> Option<Result<Popped, CallError>> {
         tokio::select! {
             () = self.wait_for_full_batch(&attempt.request) => {}
@@ -205,8 +200,8 @@ impl Pops {
         let mut popping = self.start(Attempt { memory_deadline, ..attempt.clone() });
         let answer = tokio::select! {
             answer = &mut popping => answer,
-            // With `auto_ack`, wait for PostgreSQL's result even after the deadline, because messages that were claimed
-            // but not sent to the client would be lost.
+            // Never abandon a running pop with `auto_ack`, because its messages would be acknowledged but not
+            // delivered.
             () = deadline.reached() => match attempt.request.auto_ack {
                 true => popping.await,
                 false => timeout(ANSWER_GRACE, popping).await.ok()?,
@@ -215,8 +210,8 @@ impl Pops {
         Some(answer.unwrap_or(Err(CallError::Lost)))
     }
 
-    /// Calls PostgreSQL for a pop in a separate task. If the client disconnects during the call, the task ends the
-    /// lease on the claimed messages.
+    /// Runs a pop in a separate Tokio task. If the client disconnects during the pop, ends the lease on the claimed
+    /// messages.
     fn start(&self, attempt: Attempt) -> oneshot::Receiver<Result<Popped, CallError>> {
         let (reply, answer) = oneshot::channel();
         let pops = self.clone();
@@ -254,8 +249,7 @@ impl Pops {
             let waited = Some(attempt.began.elapsed()).filter(|waited| *waited >= attempt.min_counted_wait);
             let result = request.pop(database, bytes, waited).await;
             if matches!(&result, Err(CallError::Refused { state, .. }) if state == RESPONSE_TOO_LONG) {
-                // Release the reserved memory and the permit to call PostgreSQL while waiting for more memory, so that
-                // smaller pops can run.
+                // Release both permits while waiting for more memory, so that pops with smaller responses can run.
                 drop((call, permit));
                 reserved = Some(budget.reserve(4 * bytes, attempt.memory_deadline).await?);
                 continue;
@@ -272,8 +266,7 @@ impl Pops {
         }
     }
 
-    /// Ends all waiting pops with an empty response, and makes later pops respond without waiting, because the sidecar
-    /// shuts down.
+    /// Prepares for shutdown: ends all long polls with an empty response, and keeps later pops from waiting.
     pub fn close(&self) {
         self.0.is_closing.send_replace(true);
     }
@@ -283,8 +276,8 @@ impl Pops {
         self.0.queues.notify(tenant, queue);
     }
 
-    /// Returns the number of waiting pops by queue name. Pops that select queues by their options `namespace` and
-    /// `task` have an empty queue name.
+    /// Returns the number of waiting pops by queue name. Pops that select queues by `namespace` or `task` are counted
+    /// under an empty queue name.
     pub fn waiting(&self) -> Vec<(Tenant, String, usize)> {
         self.0.queues.waiting()
     }

@@ -1,5 +1,4 @@
-//! Asks PostgreSQL for the times at which waiting pops may find messages without a new commit, because a lease or a
-//! delay ends.
+//! Asks PostgreSQL when the next lease or delay ends, because no commit wakes the long polls at that time.
 
 use super::Pops;
 use super::pop::Target;
@@ -12,21 +11,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Interval in which PostgreSQL is asked about all waiting pops, in case the sidecar has missed a change.
+/// How often the sidecar checks for due messages for all long polls, in case it has missed a commit.
 const ROUND: Duration = Duration::from_secs(1);
-/// When a pop has found no messages, the sidecar waits for this time before it asks PostgreSQL for the time of the next
-/// delivery, so that one call can answer for many pops.
+/// Delay before asking PostgreSQL when the next messages are due, so that one query serves many long polls.
 const COLLECTING_TIME: Duration = Duration::from_millis(50);
 const MAX_QUEUES_PER_CALL: usize = 2000;
 
 const NEXT_DELIVERIES: Statement = "SELECT queen.due_json($1)";
 
-/// Selects the wait queues (groups of pops that wait for the same messages) for which PostgreSQL returns the time of
-/// the next delivery.
+/// Selects the long polls whose wake-up time [`update`] fetches from PostgreSQL.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Which {
     All,
-    /// Selects only the wait queues for which the time of the next delivery is unknown.
+    /// Selects only the long polls whose wake-up time is unknown.
     Unknown,
 }
 
@@ -50,8 +47,8 @@ pub async fn update(pops: &Pops, which: Which) {
     let mut by_tenant: HashMap<Tenant, Vec<Arc<WaitQueue>>> = HashMap::new();
     for queue in pops.0.queues.all() {
         match queue.key.target {
-            // Every second, wake the pops that select queues by their options `namespace` and `task`, so that they call
-            // PostgreSQL again. Only PostgreSQL knows the `namespace` and `task` of each queue.
+            // Long polls that select queues by `namespace` or `task` retry every second, because the sidecar does not
+            // know which queues match.
             Target::Matching { .. } if which == Which::All => queue.notify(),
             Target::Matching { .. } => {}
             _ if queue.key.group.is_none() => {}
@@ -61,7 +58,7 @@ pub async fn update(pops: &Pops, which: Which) {
     }
     for (tenant, queues) in by_tenant {
         for queues in queues.chunks(MAX_QUEUES_PER_CALL) {
-            // Ignore an error of the call to PostgreSQL, because the next round repeats the call.
+            // Ignore database errors, because the query is repeated every second.
             _ = update_queues(pops, tenant, queues).await;
         }
     }

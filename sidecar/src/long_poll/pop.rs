@@ -1,4 +1,4 @@
-//! Runs one pop: calls the SQL function, and writes the response from its result.
+//! Runs one pop in PostgreSQL, and builds the HTTP response.
 
 use crate::database::{Database, Param, Statement};
 use crate::error::CallError;
@@ -15,9 +15,8 @@ use uuid::Uuid;
 /// SQLSTATE of the error with which PostgreSQL refuses a pop whose response would be too long.
 pub const RESPONSE_TOO_LONG: &str = "22012";
 
-/// The statement divides by zero if the response is too long, so that PostgreSQL rolls back and claims no message. If
-/// the pop creates its consumer group, the group also gets the messages of the last `$13` seconds, during which the
-/// client has waited.
+/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. If the pop creates
+/// its consumer group, the group's start is backdated by the `$13` seconds that the client has waited.
 macro_rules! pop_sql {
     ($function_and_target:literal) => {
         concat!(
@@ -33,11 +32,11 @@ macro_rules! pop_sql {
 const POP: Statement = pop_sql!("queen.pop_json(queue => $1, partition => $2");
 const POP_MATCHING: Statement = pop_sql!("queen.pop_matching_json(namespace => $1, task => $2");
 
-/// Memory that each message of a response needs in addition to its payload and names, in bytes.
+/// Memory per message of a pop response, in bytes, excluding the payload and the queue, partition and group names.
 const MESSAGE_OVERHEAD: usize = 640;
-/// Bytes of each message in PostgreSQL's result that the argument `max_bytes` of the SQL function does not count.
+/// Bytes of metadata per message that a pop's SQL function returns on top of its `max_bytes` limit.
 const RESULT_OVERHEAD: usize = 200;
-/// Assumed length of a queue or partition name that the request does not contain, in bytes.
+/// Estimated length of a queue or partition name, in bytes, if the pop request does not give the name.
 const UNKNOWN_NAME_BYTES: usize = 256;
 
 /// The queues from which a pop takes messages.
@@ -67,8 +66,7 @@ pub struct PopRequest {
     pub auto_ack: bool,
     /// Whether a new consumer group gets `all` messages of the queue, or only `new` messages.
     pub subscription_mode: &'static str,
-    /// A new consumer group gets only messages that were stored at this time or later. The time is `now` or a
-    /// timestamp. The value is `None` if the request contains no start time for a new group.
+    /// The optional start time of a new consumer group: `now` or a timestamp.
     pub subscription_from: Option<String>,
     pub conflation: Option<bool>,
 }
@@ -79,7 +77,7 @@ struct ResponseLimit {
     messages: i32,
     /// Maximum length of PostgreSQL's result, in bytes.
     result_bytes: i32,
-    /// Maximum total size of the messages, which is the argument `max_bytes` of the SQL function.
+    /// Maximum total size of the popped messages, in bytes.
     max_bytes: i32,
 }
 
@@ -89,17 +87,15 @@ pub struct Popped {
     pub body: Option<String>,
     pub messages: usize,
     pub lease: Option<Uuid>,
-    /// The queue of the first message, for statistics, or `None` if the request names the queue, or if there are no
-    /// messages.
+    /// The queue of the first popped message, for statistics. `queue` is set only if the pop request names no queue.
     pub queue: Option<String>,
     pub lag: Option<Duration>,
     /// The memory that is reserved for the body, or `None` if the body is small.
     pub memory: Option<MemoryPermit>,
-    /// Whether the group conflates (gets only the newest message per partition), or `None` if PostgreSQL was not
-    /// called.
+    /// Whether the group uses conflation, or `None` if PostgreSQL was not called.
     pub conflation: Option<bool>,
-    /// True if the pop has found no consumer group, because the partition that the client has named does not exist, or
-    /// because another transaction is still creating the group.
+    /// True if the pop found no consumer group. A group can be missing because the requested partition does not exist,
+    /// or because the group's creation is not committed yet.
     pub is_unsubscribed: bool,
 }
 
@@ -131,8 +127,7 @@ struct Batch<'a> {
 #[serde(rename_all = "camelCase")]
 struct Segment<'a> {
     created_at: &'a str,
-    /// Offset (position in the partition) of the first message in `messages`. The offsets of the messages in `messages`
-    /// are consecutive.
+    /// Offset of the first of the consecutive `messages`.
     offset: i64,
     #[serde(borrow)]
     messages: Vec<Message<'a>>,
@@ -147,14 +142,14 @@ struct Message<'a> {
     trace_id: Option<&'a RawValue>,
     producer_sub: Option<&'a RawValue>,
     headers: Option<&'a RawValue>,
-    // The type is not `Option`, because serde would read the payload null as a missing payload.
+    // `data` is not an `Option`, because serde would read a `null` payload as missing.
     data: &'a RawValue,
 }
 
 impl PopRequest {
     /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates its consumer group, the
-    /// group also gets the messages that were pushed during `waited`, the time that the client has already waited.
-    /// Returns [`RESPONSE_TOO_LONG`], and claims no message, if a single message is too long.
+    /// group's start is backdated by `waited`. Returns [`RESPONSE_TOO_LONG`], and claims no message, if a single
+    /// message is too long.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
         let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());
@@ -180,17 +175,16 @@ impl PopRequest {
             &waited_seconds,
         ];
         let result = database.call(self.tenant, statement, &params).await?;
-        // The extension always returns valid JSON. If the result is not valid, return the same error as for a lost
-        // connection, because it is unknown whether the pop has claimed messages.
+        // Treat invalid JSON from PostgreSQL like a lost connection, because the pop may have claimed messages.
         let claimed = serde_json::from_str(&result).map_err(|_| CallError::Lost)?;
         Ok(self.popped(&claimed))
     }
 
-    /// Returns limits for which PostgreSQL's result and the response body together fit into `memory` bytes, because
-    /// they are in memory at the same time.
+    /// Computes a pop's size limits, so that PostgreSQL's result and the HTTP response together fit into `memory`
+    /// bytes.
     fn response_limit(&self, memory: usize) -> ResponseLimit {
-        // Each message in the response repeats the names of queue, partition and group. Count the names of queue,
-        // partition and group twice, because escapes can make names longer in JSON.
+        // Each message in the response repeats the names of queue, partition and group. Double the length of each name
+        // to allow for JSON escapes.
         let names = 2 * self.group.len()
             + match &self.target {
                 Target::Queue(_) => UNKNOWN_NAME_BYTES,
@@ -220,8 +214,8 @@ impl PopRequest {
         }
     }
 
-    /// Returns the response of a pop that has found no messages. `conflation` tells whether the group gets only the
-    /// newest message of each partition, or is `None` if this is unknown.
+    /// Returns the response of a pop that has found no messages. `conflation` is `None` if it is unknown whether the
+    /// group uses conflation.
     pub fn nothing(&self, conflation: Option<bool>) -> Popped {
         let conflates = conflation.or(self.conflation).unwrap_or(false);
         let conflation_conflict = self.conflation.is_some_and(|requested| requested != conflates);
@@ -229,7 +223,7 @@ impl PopRequest {
         Popped { conflation, ..popped }
     }
 
-    /// Writes the body of the response. Copies payloads, headers and ids byte for byte from PostgreSQL's result.
+    /// Builds the response body of a pop. Copies payloads, headers and ids byte for byte from PostgreSQL's result.
     fn body(&self, claimed: &Claimed<'_>) -> String {
         let (group, lease) = (json::string(&self.group), claimed.lease_id.unwrap_or_default());
         let queue = match &self.target {

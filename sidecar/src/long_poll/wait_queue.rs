@@ -1,5 +1,5 @@
-//! Waiting pops for the same messages form a wait queue. Only one pop of a wait queue calls PostgreSQL, so a thousand
-//! waiting consumers cost as much as one.
+//! A wait queue holds the long polls that wait for the same messages. Only the first long poll in line calls
+//! PostgreSQL, so a thousand waiting consumers cost as much as one.
 
 use crate::http::tenant::Tenant;
 use crate::long_poll::pop::{PopRequest, Target};
@@ -22,8 +22,7 @@ impl Key {
         Key { tenant: request.tenant, target: request.target.clone(), group: Some(request.group.clone()) }
     }
 
-    /// Returns the name of the queue for whose messages the pops wait. Returns an empty name, which no queue has, for
-    /// pops that select queues by their options `namespace` and `task`.
+    /// Returns the name of the polled queue, or an empty string if the pops select queues by `namespace` or `task`.
     fn queue(&self) -> String {
         match &self.target {
             Target::Queue(queue) | Target::Partition { queue, .. } => queue.clone(),
@@ -34,10 +33,10 @@ impl Key {
 
 pub struct WaitQueue {
     pub key: Key,
-    /// Locked by the one waiting pop that calls PostgreSQL, while the other pops wait for the lock. The mutex contains
-    /// the value that [`Signal::changes`] had when a pop last found no messages.
+    /// A waiting pop must hold this lock to call PostgreSQL. The mutex stores the commit counter [`Signal::changes`] as
+    /// of the last empty pop.
     pub first: tokio::sync::Mutex<Option<u64>>,
-    /// Tells the pop that has locked `first` when to call PostgreSQL again.
+    /// Tells the first waiting pop when to call PostgreSQL again.
     pub signal: watch::Sender<Signal>,
 }
 
@@ -47,10 +46,9 @@ pub struct Signal {
     pub changes: u64,
     /// Time at which messages may become available without a commit, for example because a lease expires.
     pub next_delivery: Option<Instant>,
-    /// Whether PostgreSQL has returned the time `next_delivery` since the last pop.
+    /// Whether `next_delivery` has been fetched from PostgreSQL since the last empty pop.
     pub is_next_delivery_known: bool,
-    /// Whether the consumer group conflates (gets only the newest message of each partition), or `None` if this is
-    /// still unknown.
+    /// Whether the consumer group uses conflation, or `None` if this is still unknown.
     pub conflation: Option<bool>,
 }
 
@@ -66,8 +64,7 @@ impl WaitQueue {
         });
     }
 
-    /// Records that a pop has found no messages, so that the sidecar asks PostgreSQL for the time of the next delivery.
-    /// `conflation` tells whether the consumer group gets only the newest message of each partition.
+    /// Marks `next_delivery` as outdated after a pop has found no messages.
     pub fn found_nothing(&self, conflation: Option<bool>) {
         self.signal.send_if_modified(|signal| {
             signal.is_next_delivery_known = false;
@@ -85,7 +82,7 @@ struct Entry {
     pops: usize,
 }
 
-/// The place of one pop in its wait queue. When this value is dropped, the pop leaves the wait queue.
+/// A guard that keeps a long poll in its [`WaitQueue`] until dropped.
 pub struct Place<'a> {
     queues: &'a WaitQueues,
     queue: Arc<WaitQueue>,
@@ -110,8 +107,8 @@ impl WaitQueues {
         self.lock().values().flat_map(HashMap::values).map(|entry| entry.queue.clone()).collect()
     }
 
-    /// Wakes the pops that wait for messages of a queue, and all pops of the same tenant that select queues by their
-    /// options `namespace` and `task`.
+    /// Wakes the long polls of a queue. Also wakes all of the tenant's long polls that select queues by `namespace` or
+    /// `task`.
     pub fn notify(&self, tenant: Tenant, queue: &str) {
         let queues = self.lock();
         for name in [queue, ""] {
@@ -121,7 +118,7 @@ impl WaitQueues {
         }
     }
 
-    /// Wakes all clients that watch a queue without popping messages, because any queue may have changed.
+    /// Wakes all clients that watch a queue without popping from it.
     pub fn notify_readers(&self) {
         self.all().iter().filter(|queue| queue.key.group.is_none()).for_each(|queue| queue.notify());
     }
