@@ -1,9 +1,7 @@
-//! Stores pushes in the order in which they arrive, on the sidecar's disk instead of in the database, while push
-//! maintenance is on.
+//! The push buffer, which keeps pushes in order on the sidecar's disk during push maintenance.
 //!
 //! - [`Buffer::append`] returns only when the pushes are synced to disk.
-//! - Messages are numbered. The key of a push is the number of its first message, so the first and the last key show
-//!   how many messages the buffer contains.
+//! - The push buffer numbers its messages consecutively, so it can count them from its first and last entries.
 
 use crate::http::tenant::Tenant;
 use redb::{CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, backends::FileBackend};
@@ -15,16 +13,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// An error of the disk, or an error in the buffer's file.
+/// An error in reading or writing the push buffer.
 pub type Error = redb::Error;
 
-/// The table of buffered pushes. The key is the number of the push's first message. The value of a table row contains
-/// the push's tenant, the number of its messages, and the messages as JSON.
+/// The table of buffered pushes. Each push is keyed by the sequence number of its first message. Each row contains a
+/// push's tenant, its message count, and its messages as JSON.
 const PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("pushes");
 const FILE: &str = "pushes.redb";
 /// Name of the folder for pushes that the database has refused.
 const REFUSED: &str = "failed";
-/// Maximum memory for cached pages of the buffer's file, in bytes.
+/// Maximum memory for cached pages of the push buffer's file, in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 /// Maximum number of messages that [`Buffer::oldest`] returns, unless a single push contains more.
 const MAX_MESSAGES_PER_CALL: usize = 2000;
@@ -38,40 +36,39 @@ pub struct BufferedPush {
     pub array: String,
 }
 
-/// The buffer's folder, and the open file in it. All methods block until the disk has finished, so async code must call
-/// them with [`blocking`].
+/// The push buffer's folder and its open file. The methods of `Buffer` block on disk I/O, so async code must call them
+/// through [`Buffer::blocking`].
 pub struct Buffer {
     folder: PathBuf,
-    /// The open file. `None` after an error, because the library redb cannot write after an error until the file is
-    /// opened again.
+    /// The push buffer's file, or `None` while it is closed. redb cannot write after an error until its file is
+    /// reopened.
     database: Mutex<Option<Database>>,
     pending: watch::Sender<u64>,
 }
 
 impl Buffer {
-    /// Creates a buffer, but does not open its file. The first call that needs the buffer's file opens it.
+    /// Creates a push buffer that opens its file on first use.
     pub fn new(folder: PathBuf) -> Buffer {
         Buffer { folder, database: Mutex::default(), pending: watch::Sender::default() }
     }
 
-    /// Opens the buffer's file if it is closed. Returns an error if the folder cannot be used, another process uses the
-    /// file, or the file is damaged.
+    /// Opens the push buffer's file if it is closed. Fails if the push buffer's file is inaccessible, damaged, or in
+    /// use by another process.
     pub fn open(&self) -> Result<(), Error> {
         self.with_database(|_| Ok(()))
     }
 
-    /// Returns whether the buffer's file is open. The buffer's file is closed after an error.
+    /// Returns whether the push buffer's file is open. The push buffer's file is closed after an error.
     pub fn is_healthy(&self) -> bool {
         self.database.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// Returns a channel that reports the number of messages in the buffer.
+    /// Returns a channel that reports the number of messages in the push buffer.
     pub fn pending(&self) -> watch::Receiver<u64> {
         self.pending.subscribe()
     }
 
-    /// Adds pushes at the end of the buffer. Returns an error if the disk fails. After an error, the buffer contains
-    /// either all of the added pushes or none.
+    /// Atomically adds pushes to the end of the push buffer.
     pub fn append(&self, pushes: &[BufferedPush]) -> Result<(), Error> {
         self.with_database(|database| {
             let transaction = database.begin_write()?;
@@ -89,8 +86,8 @@ impl Buffer {
         })
     }
 
-    /// Returns the oldest pushes in the buffer, at most as many as the sidecar sends to the database in one call. All
-    /// returned pushes belong to the same tenant.
+    /// Returns the oldest pushes in the push buffer, as many as fit into one database call. All returned pushes belong
+    /// to the same tenant.
     pub fn oldest(&self) -> Result<Vec<BufferedPush>, Error> {
         self.with_database(|database| {
             let table = database.begin_read()?.open_table(PUSHES)?;
@@ -111,8 +108,8 @@ impl Buffer {
         })
     }
 
-    /// Removes the `pushes` oldest pushes from the buffer, and shrinks the file if no push is left. Returns an error if
-    /// the disk fails. After an error, the pushes stay in the buffer, and are sent to the database again.
+    /// Removes the given number of pushes from the front of the push buffer. Shrinks the file once the push buffer is
+    /// empty. Pushes that cannot be removed from the push buffer are sent to PostgreSQL again.
     pub fn remove_oldest(&self, pushes: usize) -> Result<(), Error> {
         self.with_database(|database| {
             let transaction = database.begin_write()?;
@@ -132,7 +129,7 @@ impl Buffer {
         })
     }
 
-    /// Writes a push that the database has refused to a separate file, so that an operator can correct it.
+    /// Saves a push in a separate file after PostgreSQL has refused it, so that an operator can correct it.
     pub fn keep_refused(&self, content: &[u8]) -> Result<(), Error> {
         let folder = self.folder.join(REFUSED);
         let mut file = File::options()
@@ -145,7 +142,7 @@ impl Buffer {
         Ok(File::open(folder)?.sync_all()?)
     }
 
-    /// Returns the size of each file with a refused push, in bytes.
+    /// Returns the file sizes, in bytes, of the buffered pushes that PostgreSQL has refused.
     pub fn refused_files(&self) -> Vec<u64> {
         let files = std::fs::read_dir(self.folder.join(REFUSED)).into_iter().flatten().flatten();
         files.filter_map(|file| Some(file.metadata().ok()?.len())).collect()
@@ -162,7 +159,7 @@ impl Buffer {
             .unwrap_or_else(|error| Err(IoError::other(error).into()))
     }
 
-    /// Runs `work` with the buffer's open file, and closes the file after an error.
+    /// Runs `work` with the push buffer's open file, and closes the file after an error.
     fn with_database<T>(&self, work: impl FnOnce(&mut Database) -> Result<T, Error>) -> Result<T, Error> {
         let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
         let mut database = match open.take() {
@@ -175,7 +172,7 @@ impl Buffer {
     }
 
     fn open_file(&self) -> Result<Database, Error> {
-        // Allow only the owner to read the folder, because it contains messages of clients.
+        // Only the owner may read the push buffer's folder, because it contains payloads.
         DirBuilder::new().recursive(true).mode(0o700).create(self.folder.join(REFUSED))?;
         let path = self.folder.join(FILE);
         let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;

@@ -1,10 +1,8 @@
-//! Two switches for administrators who work on the database while clients continue: push maintenance, during which the
-//! sidecar stores pushes in a buffer on its own disk, and pop maintenance, during which pops return no messages.
+//! Lets administrators work on the database while clients keep running. During push maintenance, pushes go to the push
+//! buffer. During pop maintenance, pops return no messages.
 //!
-//! - New pushes are stored in the buffer until it is empty, even after push maintenance, so that messages stay in
-//!   order.
-//! - While push maintenance or pop maintenance is on, the buffer's folder contains a file for it, so that it is still
-//!   on after a restart of the sidecar.
+//! - After push maintenance, new pushes still go to the push buffer until it is empty, so that messages stay in order.
+//! - Each active maintenance mode has a marker file next to the push buffer, so that the mode survives a restart.
 
 mod buffer;
 mod resend;
@@ -22,7 +20,7 @@ const PUSH: Statement = "SELECT queen.push_batch_json($1)";
 /// Maximum number of pushes that are written to disk together.
 const MAX_PUSHES_PER_SYNC: usize = 1000;
 
-/// A switch for maintenance, which an administrator turns on or off.
+/// A maintenance mode, which an administrator turns on or off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Switch {
     Pushes,
@@ -30,7 +28,7 @@ pub enum Switch {
 }
 
 impl Switch {
-    /// Returns the name of the file that exists while this maintenance switch (for pushes or for pops) is on.
+    /// Returns the name of the marker file that exists while this maintenance mode is on.
     fn file(self) -> &'static str {
         match self {
             Switch::Pushes => "push-maintenance",
@@ -46,29 +44,27 @@ pub struct Maintenance {
     writer: mpsc::UnboundedSender<UnwrittenPush>,
     pushes: watch::Sender<bool>,
     pops: watch::Sender<bool>,
-    /// Locked while maintenance of pushes or pops is turned on or off, so that the files for it always match the state
-    /// in memory.
+    /// Locked while a maintenance mode is switched, so that its state on disk matches its state in memory.
     turning: Mutex<()>,
 }
 
-/// A push that is not in the buffer yet, and a channel that reports whether writing it has succeeded.
+/// A push on its way to the push buffer, with a channel for the result of the write.
 type UnwrittenPush = (BufferedPush, oneshot::Sender<bool>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct BufferStatus {
-    /// Number of messages that are not in the database yet.
+    /// Number of messages in the push buffer.
     pub pending: u64,
     pub failed_files: u64,
-    /// Total size of the files with refused pushes, in bytes.
+    /// Total size of the buffered pushes that PostgreSQL has refused, in bytes.
     pub failed_bytes: u64,
-    /// Whether the last access to the buffer's file has succeeded.
+    /// Whether the last access to the push buffer's file has succeeded.
     pub healthy: bool,
 }
 
 impl Maintenance {
-    /// Turns push maintenance (pushes are stored on disk) and pop maintenance (pops return no messages) on again if
-    /// they were on before the restart, and starts a task that stores buffered pushes in the database. If the buffer's
-    /// folder cannot be used, pushes and pops work as usual until an administrator turns maintenance on.
+    /// Restores the maintenance modes from before the restart. Starts a task that drains the push buffer into
+    /// PostgreSQL. An unusable push buffer does not affect pushes and pops, but maintenance mode cannot be turned on.
     pub fn new(folder: &Path, database: Database) -> Maintenance {
         let buffer = Arc::new(Buffer::new(folder.to_owned()));
         let opened = buffer.open();
@@ -107,26 +103,26 @@ impl Maintenance {
         *self.pops.borrow()
     }
 
-    /// Returns a channel that reports when pop maintenance (pops return no messages) is turned on or off.
+    /// Returns a channel that reports whether pops are paused for maintenance.
     pub fn pops(&self) -> watch::Receiver<bool> {
         self.pops.subscribe()
     }
 
-    /// Returns whether a push must go to the buffer instead of the database.
+    /// Returns whether a push must go to the push buffer instead of the database.
     pub fn is_buffering(&self) -> bool {
         self.pushes_paused() || *self.pending.borrow() > 0
     }
 
-    /// Adds a push to the buffer, and returns whether it is on disk. If the client disconnects, the push stays in the
-    /// buffer.
+    /// Writes a push to the push buffer, and returns whether the write succeeded. The push reaches the push buffer even
+    /// if its client disconnects.
     pub async fn store(&self, push: BufferedPush) -> bool {
         let (written, answer) = oneshot::channel();
         self.writer.send((push, written)).is_ok() && answer.await.unwrap_or(false)
     }
 
-    /// Turns maintenance of pushes or pops on, and blocks until this is stored on disk. Does not affect requests that
-    /// are already in progress. Returns an error, and does not turn maintenance on, if the buffer's folder cannot be
-    /// used.
+    /// Turns a maintenance mode on, and blocks until the setting is on disk. Maintenance mode does not affect requests
+    /// that are already in progress. Returns an error, and does not turn maintenance on, if the push buffer's folder
+    /// cannot be used.
     pub fn turn_on(&self, switch: Switch) -> Result<(), Error> {
         self.buffer.open()?;
         let _turning = self.turning.lock().unwrap_or_else(PoisonError::into_inner);
@@ -136,7 +132,7 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Turns maintenance of pushes or pops off, and blocks until this is stored on disk.
+    /// Turns a maintenance mode off, and blocks until the setting is on disk.
     pub fn turn_off(&self, switch: Switch) -> Result<(), Error> {
         let _turning = self.turning.lock().unwrap_or_else(PoisonError::into_inner);
         let file = self.folder.join(switch.file());
@@ -148,11 +144,11 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Returns the state of the buffer for pushes. Blocks while the buffer's files are being read or written.
+    /// Returns the state of the push buffer, and may block on disk I/O.
     pub fn status(&self) -> BufferStatus {
         let refused = self.buffer.refused_files();
-        // Copy the number of pending messages before calling `is_healthy`, because borrowing the channel's value during
-        // this call could cause a deadlock.
+        // Copy `pending` out of its watch channel, because holding the channel's lock during `is_healthy` could
+        // deadlock.
         let pending = *self.pending.borrow();
         BufferStatus {
             pending,
@@ -170,7 +166,7 @@ impl Maintenance {
     }
 }
 
-/// Writes pushes to the buffer. Pushes that arrive while the disk is busy are written together.
+/// Writes pushes to the push buffer. Pushes that arrive while the disk is busy are written together.
 async fn write(buffer: Arc<Buffer>, mut unwritten: mpsc::UnboundedReceiver<UnwrittenPush>) {
     let mut group = Vec::new();
     while unwritten.recv_many(&mut group, MAX_PUSHES_PER_SYNC).await > 0 {

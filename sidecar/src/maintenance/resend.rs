@@ -1,7 +1,7 @@
-//! When push maintenance ends, sends the pushes that the sidecar has kept on its own disk to the database, in order.
+//! Drains the push buffer into PostgreSQL, in order, when push maintenance ends.
 //!
-//! If the sidecar ends before it has removed stored pushes from the buffer, it sends them again after the restart. If a
-//! message is sent twice within the queue's deduplication window, the database recognises the second copy by its
+//! A push leaves the push buffer only after PostgreSQL has committed it, so a crash can make the sidecar send it twice.
+//! If a message is sent twice within the queue's deduplication window, the database recognises the second copy by its
 //! transaction id.
 
 use super::buffer::{self, Buffer, BufferedPush};
@@ -14,10 +14,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// First and longest pause after a failed attempt to store buffered pushes.
+/// Initial and maximum backoff for sending buffered pushes to PostgreSQL.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-/// The reason why buffered pushes cannot be stored now.
+/// The reason why buffered pushes cannot be moved to PostgreSQL now.
 #[derive(Debug, thiserror::Error)]
 enum ReplayError {
     #[error("{0}")]
@@ -26,7 +26,7 @@ enum ReplayError {
     Buffer(#[from] buffer::Error),
 }
 
-/// The content of the file that the sidecar writes for an operator if the database has refused a push.
+/// A buffered push that PostgreSQL has refused, as saved in a file for the operator.
 #[derive(Serialize)]
 struct RefusedPush<'a> {
     tenant: Uuid,
@@ -35,8 +35,8 @@ struct RefusedPush<'a> {
     items: &'a RawValue,
 }
 
-/// Stores buffered pushes in the database until the sidecar ends. `store` stores a JSON array of messages, either all
-/// or none of them.
+/// Moves pushes from the push buffer to PostgreSQL until the sidecar stops. The callback `store` must write a JSON
+/// array of messages to the database atomically.
 pub async fn run<F>(buffer: Arc<Buffer>, mut is_paused: watch::Receiver<bool>, store: impl Fn(Tenant, String) -> F)
 where
     F: Future<Output = Result<(), CallError>>,
@@ -60,7 +60,7 @@ where
     }
 }
 
-/// Stores the oldest buffered pushes in the database with one call, and removes them from the buffer.
+/// Stores the oldest buffered pushes in the database with one call, and removes them from the push buffer.
 async fn resend<F>(
     buffer: &Arc<Buffer>,
     pushes: &[BufferedPush],
@@ -75,8 +75,7 @@ where
     match store(*tenant, messages.clone()).await {
         Ok(()) => {}
         Err(CallError::Refused { .. }) if pushes.len() > 1 => {
-            // Store each push in its own call if the database has refused the common call, because only one of the
-            // pushes may be invalid.
+            // PostgreSQL has refused the batch, so send each push alone to find the invalid ones.
             for push in pushes {
                 Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
             }
@@ -108,7 +107,7 @@ mod tests {
     use std::sync::Mutex;
     use tempfile::{TempDir, tempdir};
 
-    /// Imitates a database: the first calls fail, and it refuses messages that contain `bad`.
+    /// A fake database that fails its first `failures` calls and refuses messages containing `bad`.
     #[derive(Clone, Default)]
     struct FakeDatabase {
         stored: Arc<Mutex<Vec<String>>>,
@@ -130,8 +129,7 @@ mod tests {
             Ok(())
         }
 
-        /// Adds `messages` to a new buffer, resends the buffer to this fake database, and returns the messages that
-        /// each successful call of `store` has stored.
+        /// Sends `messages` through a new push buffer to this fake database, and returns the batches that arrived.
         async fn resend(&self, messages: &[(u128, &str)]) -> (Vec<String>, Arc<Buffer>, TempDir) {
             let folder = tempdir().unwrap();
             let buffer = Arc::new(Buffer::new(folder.path().to_owned()));

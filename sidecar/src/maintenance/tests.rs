@@ -1,5 +1,4 @@
-//! Tests the switches for push maintenance (pushes are stored on disk) and pop maintenance (pops return no messages),
-//! without a database.
+//! Tests the maintenance modes for pushes and pops, without a database.
 
 use super::*;
 use crate::config::Config;
@@ -18,8 +17,7 @@ fn maintenance(folder: &Path) -> Maintenance {
     Maintenance::new(folder, Database::new(&settings.config).unwrap())
 }
 
-/// Runs a sidecar's life. When `work` has finished, the Tokio runtime ends the sidecar's background tasks, as if the
-/// sidecar's process had ended.
+/// Simulates one run of the sidecar: runs `work` in a new Tokio runtime, then stops all background tasks.
 fn live(work: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new().unwrap().block_on(work);
 }
@@ -66,8 +64,7 @@ async fn pushes_that_arrive_together_are_stored_in_order_even_if_clients_disconn
     let pushes: Vec<_> = (0..50).map(|n| BufferedPush { array: format!("[{n}]"), ..push() }).collect();
     for push in &pushes {
         let mut store = Box::pin(maintenance.store(push.clone()));
-        // Poll the future once, which sends the push to the writer, and then drop the future, as if the client had
-        // disconnected.
+        // Simulate a client that disconnects during a push: poll the future once, then drop it.
         _ = store.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
     }
     assert!(maintenance.store(push()).await);
