@@ -1,15 +1,14 @@
-//! A histogram of durations: counts how many durations are in each range.
+//! A histogram of durations.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Upper limits of the histogram's ranges, in milliseconds.
+/// Upper bounds of the histogram's buckets, in milliseconds.
 pub const BOUNDS: [u16; 13] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 30_000];
 
 #[derive(Default, Debug)]
 pub struct Histogram {
-    /// Number of durations in each range. The last element of `counts` is the number of durations that are longer than
-    /// the highest limit.
+    /// Number of durations in each histogram bucket. The last bucket has no upper bound.
     counts: [AtomicU64; BOUNDS.len() + 1],
     sum_micros: AtomicU64,
 }
@@ -21,8 +20,7 @@ impl Histogram {
         self.sum_micros.fetch_add(duration.as_micros() as u64, Relaxed);
     }
 
-    /// Returns for each upper limit the number of durations up to this limit. The last element of the returned array is
-    /// the number of all durations in the histogram.
+    /// Returns the cumulative count of each histogram bucket, ending with the total.
     pub fn cumulative(&self) -> [u64; BOUNDS.len() + 1] {
         let mut sum = 0;
         self.counts.each_ref().map(|count| {

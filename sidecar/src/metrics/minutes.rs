@@ -1,7 +1,7 @@
-//! Keeps the activity of each queue for each minute of the last hour.
+//! Keeps per-minute request and message counts for each queue, for the last hour.
 //!
-//! The statistics cover only this sidecar since its start, and not other sidecars or SQL clients. If a minute has more
-//! than [`MAX_QUEUES`] queues, the activity of the remaining queues is counted under an empty name, which no queue has.
+//! The statistics cover only this sidecar since its start, and not other sidecars or SQL clients. If more than
+//! [`MAX_QUEUES`] queues are active in a minute, the extra queues are counted together under an empty name.
 
 use super::tally::Tally;
 use crate::http::tenant::Tenant;
@@ -27,13 +27,13 @@ struct StoredMinute {
 pub struct Minute {
     /// The number of minutes since 1970.
     pub number: u64,
-    /// Activity of each queue, by queue name. The empty name stands for activity that belongs to no queue.
+    /// Request and message counts by queue name. Requests that name no queue are counted under the empty string.
     pub queues: BTreeMap<String, Tally>,
     pub total: Tally,
 }
 
 impl Minute {
-    /// Returns the activity of a queue or, if `queue` is `None`, of all queues.
+    /// Returns the counters of a queue or, if `queue` is `None`, of all queues.
     pub fn tally(&self, queue: Option<&str>) -> Tally {
         queue.map_or(self.total, |queue| self.queues.get(queue).copied().unwrap_or_default())
     }
@@ -44,8 +44,7 @@ pub fn this_minute() -> u64 {
 }
 
 impl Minutes {
-    /// Adds activity, for example a number of pushed messages, to a queue's statistics for the current minute. An empty
-    /// queue name means that the activity belongs to no queue.
+    /// Adds `counts` to a queue's statistics for the current minute. `queue` is empty for requests that name no queue.
     pub fn count(&self, tenant: Tenant, queue: &str, counts: Tally) {
         self.change(this_minute(), |minute| {
             let mut key = (tenant, queue.to_owned());
@@ -56,7 +55,8 @@ impl Minutes {
         });
     }
 
-    /// Changes the statistics of a minute or, if the clock was set back, of the newest minute.
+    /// Updates the statistics of the given minute. If the system clock was set back, updates the latest recorded minute
+    /// instead.
     fn change(&self, number: u64, change: impl FnOnce(&mut StoredMinute)) {
         let mut minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if minutes.back().is_none_or(|last| last.number < number) {

@@ -1,4 +1,4 @@
-//! Counts the activity of this sidecar, since its start and in each minute of the last day.
+//! Counts this sidecar's requests and messages, since its start and for each minute of the last hour.
 
 pub mod exposition;
 pub mod histogram;
@@ -39,7 +39,7 @@ impl Operation {
 pub struct Counts {
     pub requests: AtomicU64,
     pub messages: AtomicU64,
-    /// Number of calls to the database, which several requests can share.
+    /// Number of database calls, each of which can serve several requests.
     pub batches: AtomicU64,
     pub batch_items: AtomicU64,
     pub durations: Histogram,
@@ -97,7 +97,7 @@ impl Metrics {
         }
     }
 
-    /// Counts the response to a pop. `lag` is the age of the first message in the response.
+    /// Records a finished pop in the statistics. `lag` is the age of the first message in the response.
     pub fn popped(&self, tenant: Tenant, queue: &str, messages: usize, lag: Option<Duration>) {
         let lag = lag.map(|lag| lag.as_millis() as u64);
         let tally = Tally {
@@ -110,7 +110,7 @@ impl Metrics {
         self.minutes.count(tenant, queue, tally);
     }
 
-    /// Counts an acknowledge request. `results` is the JSON array in the response.
+    /// Records an ack request in the statistics, given the JSON array of its results.
     pub fn acked(&self, tenant: Tenant, results: &str) {
         #[derive(serde::Deserialize)]
         struct Settled {

@@ -13,8 +13,7 @@ pub struct Tally {
     pub pop_requests: u64,
     pub pop_messages: u64,
     pub pop_empty: u64,
-    /// Number of requests with acknowledgments or transactions, which are counted without a queue, because they do not
-    /// name one.
+    /// Number of ack requests. Acks name no queue, so they are not counted per queue.
     pub ack_requests: u64,
     pub ack_success: u64,
     pub ack_failed: u64,
@@ -23,7 +22,7 @@ pub struct Tally {
     pub transactions: u64,
     /// Age of the first message of each pop.
     pub lag: Lag,
-    /// Number of waiting pops, which is counted once a minute.
+    /// Number of waiting pops, sampled once a minute.
     pub parked: u64,
     /// Number of database calls that have failed for a reason other than an invalid request.
     pub database_errors: u64,

@@ -74,8 +74,7 @@ fn alerts_are_complete() {
     assert!(rules.len() >= 7, "alerts are missing");
     for rule in rules {
         assert!(!rule.contains("increase(queen_dlq_replays_failed_again"), "a gauge has no increase");
-        // An alert rule for metrics of dead letters must use the maximum over all sidecars, because all sidecars
-        // report the same values, and each of them would otherwise raise its own alert.
+        // All sidecars report the same queue metrics, so an alert rule needs `max by` to avoid one alert per sidecar.
         if rule.contains("$labels.queue") {
             assert!(rule.contains("max by (queue"), "an alert for each sidecar:{rule}");
         }
