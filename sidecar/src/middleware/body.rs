@@ -1,8 +1,7 @@
-//! Reads the body of a request. Limits the length of the body, the memory for the body, and the time for which the
-//! client may send no data.
+//! Reads the body of a request. Limits a request body's size and memory use, and how long the client may stall while
+//! sending it.
 //!
-//! Only bytes that have arrived count towards the memory budget, and not the length in the header `Content-Length`,
-//! because clients could otherwise use up the budget without sending anything.
+//! Memory is reserved as bytes arrive, so a client cannot exhaust it merely by announcing a large `Content-Length`.
 
 use crate::error::Problem;
 use crate::http::caller::Caller;
@@ -19,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How often each byte of a request body is in memory: once in the body, and once in the parsed request.
+/// Number of copies of a request body in memory: the raw bytes and the parsed request.
 const COPIES: usize = 2;
 
 pub async fn read(State(app): State<Shared>, request: Request, next: Next) -> Response {

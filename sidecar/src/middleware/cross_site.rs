@@ -1,12 +1,11 @@
-//! Refuses requests that a foreign web page sends through a user's browser.
+//! Refuses requests that another website sends through a user's browser.
 //!
-//! A web page can send requests to every address that the user's computer can reach, including `127.0.0.1`. Two checks
-//! prevent requests of foreign pages:
-//! - [`check_host`] prevents DNS rebinding: the owner of a page can change the DNS entry of the page to the sidecar's
-//!   address after the page has loaded. After DNS rebinding, the browser lets the page read every response, and only
-//!   the header `Host` still contains the name of the page.
-//! - [`check_page`] prevents cross-site request forgery (CSRF): any page can send simple requests to the sidecar,
-//!   although the page cannot read the responses.
+//! A web page can send requests to every address that the user's computer can reach, including `127.0.0.1`. The sidecar
+//! has two checks against cross-site requests:
+//! - [`check_host`] prevents DNS rebinding, in which attackers point their own domain at the sidecar's address. After
+//!   DNS rebinding, the attacker's page can read all responses, and only the `Host` header reveals the attack.
+//! - [`check_page`] prevents cross-site request forgery (CSRF), in which another website sends requests without reading
+//!   the responses.
 
 use crate::error::Problem;
 use axum::http::header::{HOST, ORIGIN, USER_AGENT};
@@ -14,20 +13,18 @@ use axum::http::{HeaderMap, StatusCode};
 use queen_core::names;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// A header that shows that a request does not come from a foreign page: a page can send this header only to its own
-/// origin, because the sidecar refuses CORS preflight requests.
+/// The header that marks the console's requests. Other websites cannot send custom headers, because the sidecar refuses
+/// CORS preflight requests.
 const CONSOLE: &str = "x-queen-console";
 const FETCH_SITE: &str = "sec-fetch-site";
 
-/// Domains that do not exist in public DNS, so no foreign page can have a name in such a domain.
+/// Domains that do not exist in public DNS, so an attacker's website cannot use them.
 const PRIVATE_DOMAINS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
 /// Maximum length of a host name in an error message.
 const MAX_QUOTED_BYTES: usize = 255;
 
-/// Refuses a request if the name in its header `Host` could belong to a foreign page, because the name can exist in
-/// public DNS and is not in `allowed`. Accepts requests without the header `Host`, because they do not come from a
-/// browser: browsers always send `Host`. Returns 403 if the host name is refused, and 400 if there are several headers
-/// `Host`.
+/// Returns 403 if the `Host` header has a public DNS name that is not in `allowed`. Accepts requests without a `Host`
+/// header, because they cannot come from a browser. Returns 400 if there are several `Host` headers.
 pub fn check_host(headers: &HeaderMap, allowed: &[String]) -> Result<(), Problem> {
     let mut hosts = headers.get_all(HOST).iter();
     let Some(host) = hosts.next() else { return Ok(()) };
@@ -64,10 +61,9 @@ fn is_private(name: &str) -> bool {
     !name.contains('.') || relative == "localhost" || PRIVATE_DOMAINS.iter().any(|domain| relative.ends_with(domain))
 }
 
-/// Refuses requests to the API that a browser sends for a page of another origin, even if they have a valid token,
-/// because a proxy may add the token. Recognises the requests of foreign pages by the headers `Sec-Fetch-Site` and
-/// `Origin`. Some image requests have neither `Sec-Fetch-Site` nor `Origin`, so the header `User-Agent` is also
-/// checked.
+/// Refuses cross-origin API requests from browsers. A valid token does not make a cross-origin request safe, because a
+/// proxy may have added it. Recognises cross-origin requests by the headers `Sec-Fetch-Site` and `Origin`. Some image
+/// requests have neither `Sec-Fetch-Site` nor `Origin`, so the header `User-Agent` is also checked.
 pub fn check_page(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
     let is_api = ["/api/", "/internal/"].iter().any(|root| path.starts_with(root));
     let is_same_origin = headers.get(FETCH_SITE).is_some_and(|site| site == "same-origin");

@@ -68,7 +68,7 @@ async fn identify(
     Ok(Caller { tenant, subject, may_change, may_govern, client, body_memory: None })
 }
 
-/// Reserves memory for a large response until the client has read it, unless the route has already reserved the memory.
+/// Counts a large response against the memory budget until the client has read it.
 async fn hold_memory(app: &Shared, method: &Method, mut response: Response) -> Response {
     let bytes = response.body().size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(0);
     let permit = match response.extensions_mut().remove::<Arc<MemoryPermit>>() {
@@ -76,8 +76,8 @@ async fn hold_memory(app: &Shared, method: &Method, mut response: Response) -> R
         None if bytes <= SMALL => return response,
         None => match app.response_memory.try_reserve(bytes) {
             Some(permit) => Arc::new(permit),
-            // Send the response of a request that has changed something even if there is no memory for it, because the
-            // client must get the result.
+            // A request other than GET may have changed data, so send its response even if the memory budget is used
+            // up.
             None if method != Method::GET => return response,
             None => return Problem::from(app.response_memory.count_refusal()).into_response(),
         },
@@ -89,7 +89,7 @@ async fn hold_memory(app: &Shared, method: &Method, mut response: Response) -> R
     }
 }
 
-/// Adds a body with the allowed methods to a response with the status 405 (wrong method).
+/// Lists the allowed HTTP methods in the body of a 405 response.
 pub async fn explain_wrong_method(response: Response) -> Response {
     if response.status() != StatusCode::METHOD_NOT_ALLOWED {
         return response;
