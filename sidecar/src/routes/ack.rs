@@ -13,7 +13,7 @@ use bytes::Bytes;
 use queen_core::{names, payload};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Name of the consumer group of all clients that do not name a group.
+/// The consumer group for clients that name none.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
 pub fn routes() -> Router<Shared> {

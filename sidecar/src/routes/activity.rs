@@ -1,4 +1,4 @@
-//! Computes the activity of this sidecar in the period that a request names, and writes it with the keys of Queen MQ.
+//! Reports this sidecar's request and message counts in the JSON format of Queen MQ.
 
 use super::context::Context;
 use crate::metrics::minutes::{MAX_MINUTES, Minute, this_minute};
@@ -8,7 +8,7 @@ use crate::state::Shared;
 use crate::timestamps;
 use serde_json::{Value, json};
 
-/// The activity of this sidecar in the period that a request names.
+/// This sidecar's request and message counts in a requested time range.
 pub struct Activity {
     pub minutes: Vec<Minute>,
     pub total: Tally,
@@ -17,7 +17,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Returns the activity of the last hour, or of the part of it that the query parameters `from` and `to` select.
+    /// Returns the statistics between the query parameters `from` and `to`, limited to the last hour.
     pub fn of(context: &Context) -> Activity {
         let given = |name: &str| {
             let seconds = timestamps::parse(context.param(name)?)?.unix_timestamp();
@@ -38,8 +38,8 @@ impl Activity {
         merge(json!({ "timeRange": { "from": from, "to": to }, "bucketMinutes": 1 }), body)
     }
 
-    /// Returns the activity of this sidecar in each minute, or only that of a queue. The last minute also has the
-    /// current load of the process.
+    /// Returns one data point of statistics per minute, for one queue or for all. The newest data point also contains
+    /// the sidecar's current load.
     pub fn series(&self, context: &Context, queue: Option<&str>) -> Vec<Value> {
         let mut series: Vec<Value> = self.minutes.iter().map(|minute| server_point(minute, queue)).collect();
         if let Some(last) = series.last_mut() {
@@ -48,8 +48,7 @@ impl Activity {
         series
     }
 
-    /// Returns the list of worker processes for the Queen MQ API, which contains only this sidecar, although a server
-    /// of Queen MQ has several workers.
+    /// Returns the Queen MQ API's list of worker processes, with this sidecar as the only worker.
     pub fn workers(&self, context: &Context) -> Value {
         let (size, idle, waiting) = context.app.database.pool_status();
         json!([{
@@ -84,8 +83,8 @@ pub fn counts(tally: &Tally) -> Value {
     })
 }
 
-/// Returns the activity of this sidecar in one minute. If `queue` is not `None`, counts only the activity of this
-/// queue. For a single queue, delivered messages count as processed, because acknowledgments do not name a queue.
+/// Returns one minute's request and message counts, for one queue or for all. Acks name no queue, so per-queue
+/// statistics count a message as processed once it is popped.
 fn server_point(minute: &Minute, queue: Option<&str>) -> Value {
     let tally = minute.tally(queue);
     let processed = if queue.is_some() { tally.pop_messages } else { tally.ack_success };
@@ -130,8 +129,8 @@ fn load(app: &Shared) -> Value {
     })
 }
 
-/// Returns the activity of a queue in one minute. The numbers of acknowledgments are 0, because acknowledgments do not
-/// name a queue.
+/// Returns a queue's request and message counts for one minute. A queue's ack counts are always 0, because acks name no
+/// queue.
 pub fn queue_point(minute: &Minute, queue: &str, tally: &Tally, hostname: &str) -> Value {
     let time = timestamps::format_minute(minute.number);
     let rates = json!({
@@ -154,7 +153,7 @@ pub fn queue_point(minute: &Minute, queue: &str, tally: &Tally, hostname: &str) 
     merge(counts(tally), rates)
 }
 
-/// Converts a count of one minute to a number per second.
+/// Converts a count per minute to a rate per second.
 pub fn per_second(count: u64) -> f64 {
     round(count as f64 / 60.0)
 }

@@ -41,11 +41,11 @@ const POSTGRES_STATS: Statement = include_str!("../../sql/postgres_stats.sql");
 const HOUR: u32 = 3600;
 /// Maximum length of the period that charts can show, in seconds.
 const MAX_HISTORY: u32 = 31 * 24 * HOUR;
-/// Maximum number of queues, the newest first, for which `GET /api/v1/analytics/workload` returns figures.
+/// `GET /api/v1/analytics/workload` reports at most this many queues, and prefers the newest.
 const MAX_QUEUES: usize = 1000;
 
-/// Responds with the current load of this process. The Queen MQ API also has the average, minimum and maximum of each
-/// figure, which are all equal here, because the sidecar measures only once.
+/// Responds with the current load of this process. The sidecar measures its load only once, so it reports the same
+/// value as average, minimum and maximum.
 async fn system(context: Context) -> Response {
     let stat = |value: u64| json!({ "avg": value, "min": value, "max": value, "last": value });
     let (size, idle, _) = context.app.database.pool_status();
@@ -72,8 +72,8 @@ async fn system(context: Context) -> Response {
     })))
 }
 
-/// Responds with the counts that [`crate::background_tasks::record_counts`] has recorded. Without `from` and `to`, all
-/// clients share the response, because each open console repeats this request.
+/// Responds with the history of message counts from [`crate::background_tasks::record_counts`]. The history is cached
+/// unless the request sets `from` or `to`, because every open console polls it.
 async fn history(context: Context) -> HandlerResult {
     let [queue, group, from, to] = ["queue", "group", "from", "to"].map(|name| context.text(name));
     if from.is_some() || to.is_some() {
@@ -112,8 +112,8 @@ async fn workers(context: Context) -> Response {
     })))
 }
 
-/// Returns the activity of each queue in each minute, but only minutes for which `is_shown` returns true. If the
-/// request names a queue, returns only the activity of this queue.
+/// Returns one data point per queue and minute, filtered by `is_shown`. If the request names a queue, returns only the
+/// activity of this queue.
 fn queue_series(context: &Context, activity: &Activity, is_shown: fn(&Tally) -> bool) -> Vec<Value> {
     let (wanted, hostname) = (context.param("queue"), process::hostname());
     let queues = activity.minutes.iter().flat_map(|minute| minute.queues.iter().map(move |queue| (minute, queue)));
@@ -141,7 +141,7 @@ async fn parked(context: Context) -> Response {
     ok(&activity.describe(json!({ "series": series, "replicas": replicas })))
 }
 
-/// Returns an empty list of deletions by retention, because PostgreSQL does not record them.
+/// Responds with empty retention statistics, because queen does not record what retention deletes.
 async fn retention(context: Context) -> HandlerResult {
     group_by(&context)?;
     let totals = json!({
@@ -158,8 +158,7 @@ fn group_by(context: &Context) -> Result<&str, Problem> {
     }
 }
 
-/// Responds with the activity and the current counts of each queue, or of each value of the queue option `namespace` or
-/// `task`.
+/// Responds with throughput and message counts, grouped by queue, `namespace` or `task`.
 async fn workload(context: Context) -> HandlerResult {
     let group_by = group_by(&context)?;
     let activity = Activity::of(&context);
@@ -173,8 +172,7 @@ async fn workload(context: Context) -> HandlerResult {
     Ok(ok(&activity.describe(json!({ "groupBy": group_by, "rows": rows }))))
 }
 
-/// Returns one row of `GET /api/v1/analytics/workload`, with the activity of one queue, or of all queues with the same
-/// value of the option `namespace` or `task`. `queues` are the queues whose activity the returned row contains.
+/// Adds up the statistics of `queues` into one row of `GET /api/v1/analytics/workload`.
 fn workload_row(key: &str, minutes: &[Minute], queues: &[&Value]) -> Value {
     let mut by_queue = vec![Tally::default(); queues.len()];
     let (mut total, mut tallies) = (Tally::default(), Vec::new());

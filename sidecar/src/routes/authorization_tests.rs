@@ -1,5 +1,5 @@
-//! Every route checks the token before the handler runs. The tests run without a database, because the sidecar refuses
-//! a request before it uses the database.
+//! Every route checks the token before the handler runs. These tests need no database, because unauthorized requests
+//! never reach it.
 
 use crate::auth::tests::required_levels::ROUTES;
 use crate::auth::tests::{SECRET, token};

@@ -13,13 +13,12 @@ use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, 
 use serde_json::{Map, Value, json};
 
 const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
-/// Returns the id of a queue. This is a separate statement, because the statement that creates a queue does not see the
-/// new queue.
+/// Returns the id of a queue. The queue's id needs its own query, because the statement that creates a queue cannot see
+/// the new row.
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1";
 
-/// Maximum length of the request body in bytes, which is low, because parsed JSON needs twelve times as much memory as
-/// its text.
+/// Maximum size of a configure request, in bytes. Parsed JSON needs twelve times as much memory as its text.
 const MAX_BYTES: usize = 1 << 20;
 
 pub fn routes() -> Router<Shared> {
@@ -32,7 +31,7 @@ async fn configure(context: Context, body: Bytes) -> HandlerResult {
         return Err(Problem::bad_body(format!("the body has more than {MAX_BYTES} bytes")));
     }
     json_body::object(text, &["queue"])?;
-    // serde_json also refuses JSON that is nested too deeply, which [`json_body`] accepts.
+    // Parsing can still fail, because serde_json limits the nesting depth and `json_body` does not.
     let mut body: Map<String, Value> = serde_json::from_str(text)
         .map_err(|error| Problem::bad_body(format!("not JSON at line {} column {}", error.line(), error.column())))?;
     let Some(queue) = body.get("queue").and_then(Value::as_str).map(str::to_owned) else {
@@ -48,8 +47,8 @@ async fn configure(context: Context, body: Bytes) -> HandlerResult {
         }
     };
     let mut change = Change { options: options(&mut body)?, mode };
-    // Check the options here, so that the error response names the invalid option. PostgreSQL also refuses invalid
-    // options, but its error does not name the option separately.
+    // Validate the queue options before PostgreSQL does, so that the response can name the invalid option in its own
+    // field.
     change.apply(&QueueOptions::configured_default())?;
     if !context.caller.may_govern {
         change = without_governance(&context, &queue, change).await?;
@@ -64,8 +63,8 @@ async fn configure(context: Context, body: Bytes) -> HandlerResult {
     })))
 }
 
-/// Reads the queue options from the request, where they can be in the object `options` or next to the key `queue`.
-/// Ignores unknown options, as Queen MQ does.
+/// Reads the queue options from the request's `options` object, or else from the top level of the body. Ignores unknown
+/// options, as Queen MQ does.
 fn options(body: &mut Map<String, Value>) -> Result<Map<String, Value>, Problem> {
     let mut options = match body.remove("options") {
         Some(Value::Object(options)) => options,
@@ -83,14 +82,14 @@ fn options(body: &mut Map<String, Value>) -> Result<Map<String, Value>, Problem>
     Ok(options)
 }
 
-/// The changes of queue options that a request asks for: the arguments of the SQL function `queen.configure_json`.
+/// A requested change of queue options, as passed to `queen.configure_json`.
 struct Change {
     options: Map<String, Value>,
     mode: &'static str,
 }
 
 impl Change {
-    /// Returns status 400 with the name of the option if its value is invalid.
+    /// Applies the change to `options`, or returns 400 with the name of an invalid option.
     fn apply(&self, options: &QueueOptions) -> Result<QueueOptions, Problem> {
         let invalid = |error: OptionsError| {
             let body = json!({ "error": error.to_string(), "invalid": error.option() });
@@ -101,14 +100,14 @@ impl Change {
     }
 }
 
-/// Removes the governance options (for approvals, dead letters and retention) from a request whose client may not
-/// change them. Every client may send the current values of the options in [`GOVERNANCE_OPTIONS`], because published
-/// clients always send all queue options. For a new queue, every client may set all queue options except
-/// `deadLetterEffect`. Returns 403 with the names of the options in [`GOVERNANCE_OPTIONS`] that the request would
-/// change.
+/// Removes the admin-only queue options ([`GOVERNANCE_OPTIONS`]) from the request of a non-admin. Any client may send
+/// admin-only options unchanged, because Queen MQ's clients always send all queue options. For a new queue, every
+/// client may set all queue options except `deadLetterEffect`. Returns 403 if the request would change an admin-only
+/// option.
 async fn without_governance(context: &Context, queue: &str, change: Change) -> Result<Change, Problem> {
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
-        // Only admins may choose a function that the sidecar calls, even for a new queue.
+        // Only admins may set `deadLetterEffect`, even on a new queue, because the sidecar runs the function that it
+        // names.
         if change.apply(&QueueOptions::configured_default())?.dead_letter_effect.is_empty() {
             return Ok(change);
         }
@@ -121,8 +120,7 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
         return Err(Problem::new(StatusCode::FORBIDDEN, error));
     }
-    // Do not send the unchanged options in `GOVERNANCE_OPTIONS` to PostgreSQL, because this could undo a change that an
-    // admin makes at the same time.
+    // Do not write the admin-only options back, because this could undo an admin's concurrent change.
     let mut options = match change.mode {
         "merge" => change.options,
         _ => serde_json::from_str(&wanted.to_json()).map_err(|_| CallError::Lost)?,

@@ -1,5 +1,5 @@
-//! `/console…` and `/`: the web console. The sidecar contains the files of the web console, which `make console` has
-//! built.
+//! `/console…` and `/`: the web console. `make console` builds the console's files, which are embedded in the sidecar's
+//! binary.
 
 use crate::state::Shared;
 use axum::Router;
@@ -20,10 +20,10 @@ use std::sync::LazyLock;
 
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/console/dist");
 const FOLDER: &str = "/console/";
-/// The page that loads the console. Every address of the console returns this page.
+/// The HTML file that the sidecar serves for every page of the console.
 const SHELL: &str = "index.html";
 
-/// Forbids the page to load or send anything that is not from this server, and to create HTML from text.
+/// The console's Content Security Policy, which forbids contacting other servers and creating HTML from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
@@ -36,18 +36,16 @@ pub fn routes() -> Router<Shared> {
         .route("/console/{*path}", get(respond))
 }
 
-/// The version of queen and of the console's files. An open console compares this version with its own, and offers to
-/// reload the page after an upgrade.
+/// The version of queen and of the console's files. The console offers to reload itself when the sidecar's version
+/// changes.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
-    // `index.html` contains the names of all other files of the console, and each name contains a hash of the file's
-    // content.
+    // Hashing `index.html` covers the whole console, because it names each other file by its content hash.
     let mut hasher = DefaultHasher::new();
     shell().hash(&mut hasher);
     format!("{}-{:016x}", env!("CARGO_PKG_VERSION"), hasher.finish())
 });
 
-/// The console's compressed files by name. The map does not contain typefaces, because their files are already
-/// compressed.
+/// The console's compressed files by name. Fonts are not gzipped, because they are already compressed.
 static COMPRESSED: LazyLock<HashMap<&str, Bytes>> = LazyLock::new(|| {
     let names = FILES.files().filter_map(|file| file.path().to_str());
     let texts = names.filter(|name| !name.ends_with(".woff2") && *name != SHELL);
@@ -72,11 +70,10 @@ async fn respond(uri: Uri, headers: HeaderMap) -> Response {
             let compressed = COMPRESSED.get(name).filter(|_| accepted.contains("gzip")).cloned();
             let encoding = compressed.as_ref().map(|_| [(CONTENT_ENCODING, "gzip")]);
             let body = compressed.unwrap_or(Bytes::from_static(file.contents()));
-            // The content of a file never changes, because its name contains a hash of the content.
+            // Browsers may cache the file indefinitely, because its name contains a hash of its content.
             ("public, max-age=31536000, immutable", content_type(name), encoding, body)
         }
-        // Return 404 for the path of a file that this version of the console does not have. A path with a dot is always
-        // the path of a file, because no page of the console has a dot in its path.
+        // No console page has a dot in its path, so this request asks for a missing file.
         None if name.contains('.') => return StatusCode::NOT_FOUND.into_response(),
         _ => {
             let page = shell().replace("{{console}}", &folder_address(uri.path())).replace("{{version}}", &VERSION);
@@ -99,8 +96,8 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-/// Returns the relative address of the folder `/console/`, as seen from the requested path. The address must be
-/// relative, because a proxy may serve the console below a prefix that the sidecar does not know.
+/// Returns the relative address of the folder `/console/`, as seen from the requested path. The console's URLs must be
+/// relative, because a proxy may add a path prefix.
 fn folder_address(path: &str) -> String {
     match path.strip_prefix(FOLDER).map(|rest| rest.matches('/').count()) {
         None => "console/".to_owned(),

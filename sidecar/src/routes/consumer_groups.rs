@@ -38,8 +38,7 @@ const SEEK: Statement =
 const SEEK_PREVIEW: Statement = "SELECT json_build_object('dryRun', true, 'partitions', p.partitions, 'again', p.again, 'skipped', p.skipped)::text \
      FROM queen.seek_preview($1, $2, to_end => $3, to_timestamp => $4::text::timestamptz, partition => $5) p";
 
-/// Response header that marks the list in the response body as incomplete. The body itself cannot say whether the list
-/// is incomplete, because it is a JSON array with only the elements of the list.
+/// Response header that marks a list as truncated, because a bare JSON array has no place for such a flag.
 const MORE: &str = "x-queen-more";
 /// Default value of the query parameter `minLagSeconds`.
 const MIN_LAG_SECONDS: f64 = 3600.0;
@@ -107,8 +106,7 @@ impl Position {
     }
 }
 
-/// Reads the new position of a consumer group from a request body, and whether the request is a dry run. Returns `None` if
-/// the body contains no position.
+/// Reads the body of a seek request: the target position, if any, and the dry-run flag.
 fn position(body: &Bytes) -> Result<(Option<Position>, bool), Problem> {
     let [end, time, dry_run] = json_body::optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
     let time = json_body::string(time, "timestamp")?.filter(|time| !time.is_empty());
@@ -120,14 +118,14 @@ fn no_position() -> Problem {
     Problem::bad_request("Must specify toEnd=true or a timestamp")
 }
 
-/// Responds with the number of messages that a move of the consumer group would deliver again or skip.
+/// Responds with the number of messages that a seek would skip or deliver again.
 async fn preview(context: &Context, place: (&str, &str, Option<&str>), to: Position) -> HandlerResult {
     let ((group, queue, partition), (end, time)) = (place, to.arguments());
     context.query(SEEK_PREVIEW, &[&queue, &group, &end, &time, &partition]).await
 }
 
-/// Moves a consumer group. Returns a JSON object with the new position, and the number of partitions in which the group
-/// was moved (0 if the queue or partition does not exist).
+/// Moves the cursors of a consumer group. Returns the seek's response body and the number of moved cursors. A seek in
+/// an unknown queue or partition moves no cursors.
 async fn seek(
     context: &Context,
     (group, queue, partition): (&str, &str, Option<&str>),

@@ -1,4 +1,4 @@
-//! Code that most HTTP routes need: it gives access to the caller, the query parameters and PostgreSQL.
+//! Gives HTTP handlers access to the caller, the query parameters and PostgreSQL.
 
 use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
@@ -48,7 +48,7 @@ impl Context {
         self.params.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
-    /// Returns a query parameter as text for PostgreSQL, without zero bytes, which PostgreSQL does not accept.
+    /// Returns a query parameter with its zero bytes replaced, because PostgreSQL refuses them.
     pub fn text(&self, name: &str) -> Option<String> {
         self.param(name).map(|text| text.replace('\0', "\u{fffd}"))
     }
@@ -73,7 +73,7 @@ impl Context {
         }
     }
 
-    /// Returns whether to redact payloads, which is always the case for clients that may only read.
+    /// Returns whether to redact payloads. Read-only clients always get redacted payloads.
     pub fn is_redacted(&self) -> Result<bool, Problem> {
         Ok(!self.caller.may_change || self.flag("redacted")?.unwrap_or(false))
     }
@@ -84,7 +84,7 @@ impl Context {
         (number("limit").unwrap_or(default_limit).min(MAX_PAGE), number("offset").unwrap_or(0))
     }
 
-    /// Returns the query parameter `limit` for routes that Queen MQ does not have.
+    /// Returns the query parameter `limit`, or 400 if it is not an integer.
     pub fn limit(&self) -> Result<i32, Problem> {
         Ok(self.number("limit")?.unwrap_or(100).min(MAX_PAGE))
     }
@@ -105,8 +105,7 @@ impl Context {
         parse(&self.app.database.call_as(tenant, actor, statement, params).await?)
     }
 
-    /// Calls an SQL function that reads many rows before it changes something, and returns its JSON. The audit log
-    /// names the caller as the actor.
+    /// Like [`Context::change`], but for SQL functions that read many rows.
     pub async fn change_many(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         let (tenant, actor) = (self.caller.tenant, self.caller.subject.as_deref());
         parse(&self.app.database.plan_as(tenant, actor, statement, params).await?)
@@ -117,12 +116,12 @@ fn parse(result: &str) -> Result<Value, CallError> {
     serde_json::from_str(result).map_err(|_| CallError::Lost)
 }
 
-/// Creates a route that responds with the JSON of a query without parameters.
+/// Creates a route that runs a parameterless SQL query and responds with its JSON.
 pub fn listing(statement: Statement) -> MethodRouter<Shared> {
     get(move |context: Context| async move { context.query(statement, &[]).await })
 }
 
-/// Creates a route that responds with the result of a slow query, which all clients share.
+/// Creates a route that responds with the cached result of a slow query.
 pub fn sampled(statement: Statement) -> MethodRouter<Shared> {
     get(move |context: Context| async move {
         let sample = context.app.samples.get(context.caller.tenant, statement, &[]).await?;

@@ -1,5 +1,5 @@
-//! Reads the message counts of queues. The counts of all queues come from a cached query, and a queue's partitions are
-//! read page by page, because a queue can have a million partitions.
+//! Reads the message counts of queues. A queue can have a million partitions, so totals are cached and partitions are
+//! listed page by page.
 
 use super::context::{Context, NO_QUEUE};
 use crate::database::{Param, Statement};
@@ -10,10 +10,10 @@ use serde_json::Value;
 use std::sync::Arc;
 
 const DEFAULT_LIMIT: i32 = 1000;
-/// With this limit, a query counts the messages of all partitions, but does not list the partitions.
+/// A special page size that makes a query return the totals of all partitions without listing them.
 const ALL_PARTITIONS: i32 = i32::MAX - 1;
 
-/// The page of a queue's partitions that a request asks for.
+/// The requested page of a queue's partition list.
 pub struct Range {
     /// The name of the last partition on the previous page, or `None` for the first page.
     pub after: Option<String>,
@@ -31,9 +31,9 @@ pub async fn all(context: &Context) -> Result<Arc<Sample>, CallError> {
     context.app.samples.get(context.caller.tenant, samples::COUNTS, &[]).await
 }
 
-/// Reads the page of a queue's partitions that a request asks for. `totals` in the result counts the messages of all
-/// partitions. If the page does not contain all partitions, `totals` comes from a cached query, because counting the
-/// messages of a million partitions takes seconds. Returns 404 if the queue does not exist.
+/// Reads one page of a queue's partition list. `totals` in the result counts the messages of all partitions. If the
+/// partition list has several pages, `totals` comes from a cache, because counting can take seconds. Returns 404 if the
+/// queue does not exist.
 pub async fn page(context: &Context, statement: Statement, params: &[Option<String>]) -> Result<Value, Problem> {
     let Range { after, limit } = Range::of(context);
     let with_range = |after: Option<String>, limit: i32| [params, &[after, Some(limit.to_string())]].concat();

@@ -1,4 +1,4 @@
-//! `/api/v1/dlq/…`: lists dead letters, their numbers, and the audit log, with routes that Queen MQ does not have.
+//! `/api/v1/dlq/…`: the routes for dead letters and the audit log that Queen MQ does not have.
 
 use super::context::{Context, HandlerResult, ok};
 use super::dlq::check_maintenance;
@@ -16,7 +16,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 const NO_RECORD: &str = "there is no such dead letter";
-/// Maximum number of failures on one page.
+/// Maximum page size of `GET /api/v1/dlq/failures`.
 const MAX_FAILURES: i32 = 200;
 
 pub fn routes() -> Router<Shared> {
@@ -35,7 +35,7 @@ fn record_id(id: &str) -> Result<Uuid, Problem> {
     ids::parse(id).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, NO_RECORD))
 }
 
-/// Returns the query parameters that select dead letters, and `after`. `group` is the name of the parameter for the
+/// Returns the query parameters that filter and paginate dead letters. `group` says which query parameter contains the
 /// consumer group.
 fn filter(context: &Context, group: &str) -> [Option<String>; 9] {
     // Do not treat an empty parameter `code` as missing, because it selects dead letters without an error code.
@@ -102,7 +102,7 @@ async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> Handle
     const KEYS: [&str; 4] = ["payload", "reason", "queue", "partition"];
     let text = json_body::text(&body)?;
     json_body::strict_object(&body, &KEYS)?;
-    // Accept the payload null, although null means a missing value for all other keys.
+    // A JSON `null` is a valid payload, so refuse the repair only if the key `payload` is absent.
     if queen_core::payload::read_object(text, &["payload"]).is_ok_and(|[payload]| payload.is_none()) {
         return Err(Problem::bad_body("payload is missing (null is allowed)"));
     }

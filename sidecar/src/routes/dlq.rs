@@ -56,8 +56,8 @@ async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> Handle
     replay_record(&context, ids::parse(&id).ok_or_else(gone)?, [queue, partition]).await?.ok_or_else(gone)
 }
 
-/// Returns the queue and the partition to which a message must be replayed, or `None` for the original queue or
-/// partition.
+/// Reads a replay's target queue and partition from the request body. By default, a message is replayed to its original
+/// queue and partition.
 fn destination(body: &Bytes) -> Result<[Option<String>; 2], String> {
     let fields = json_body::optional_object(body, &["queue", "partition"]).map_err(|p| p.text().to_owned())?;
     let name = |field, name| json_body::string(field, name).map_err(|p| p.text().to_owned());
@@ -68,8 +68,7 @@ fn destination(body: &Bytes) -> Result<[Option<String>; 2], String> {
     Ok([queue, partition])
 }
 
-/// Returns an error with the status 503 during push maintenance, while the sidecar stores pushes on its own disk,
-/// because a replayed message must be stored in the database.
+/// Returns 503 during push maintenance, because replayed messages cannot go to the push buffer.
 pub fn check_maintenance(app: &Shared) -> Result<(), Problem> {
     if !app.maintenance.pushes_paused() {
         return Ok(());
@@ -80,7 +79,6 @@ pub fn check_maintenance(app: &Shared) -> Result<(), Problem> {
     })))
 }
 
-/// Replays a dead letter: pushes its message to a queue again.
 pub async fn replay_record(
     context: &Context,
     record: Uuid,
@@ -112,7 +110,7 @@ pub async fn replay_record(
     }))))
 }
 
-/// Converts an error of a replay to a response that also says whether the dead letter still exists.
+/// Builds the response for a failed replay, which says whether the dead letter still exists.
 fn replay_failed(error: CallError) -> Problem {
     if matches!(error, CallError::NoConnection) {
         return error.into();

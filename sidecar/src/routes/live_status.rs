@@ -17,8 +17,7 @@ use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const MAX_ITEMS: usize = 50;
-/// Maximum size of the list `attention` in bytes. If the texts of the problems are long, the list `attention` has fewer
-/// than [`MAX_ITEMS`] items.
+/// Maximum size of the problem list in a status response, in bytes.
 const MAX_ITEM_BYTES: usize = 20 << 10;
 
 pub fn routes() -> Router<Shared> {
@@ -49,8 +48,7 @@ async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     let mut body = json!({
         "version": *console::VERSION, "totals": totals, "attention": attention, "groups": status.groups, "more": status.more,
     });
-    // Compute the response's ETag before the time is added to the body, so that the ETag changes only if the data
-    // changes.
+    // Compute the ETag before adding the timestamp to the response, so that unchanged data keeps its ETag.
     let mut hasher = DefaultHasher::new();
     body.to_string().hash(&mut hasher);
     let tag = format!("\"{:016x}\"", hasher.finish());
@@ -63,13 +61,14 @@ async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     Ok((tag_header, ok(&body)).into_response())
 }
 
-/// Returns whether the caller is another person than the one who has made the replay plan.
+/// Returns whether the caller may approve a replay plan. An approver needs read-write access, and must not be the
+/// replay plan's author.
 fn may_approve(context: &Context, plan: &Value) -> bool {
     let planner = plan["by"].as_str().unwrap_or_default();
     context.caller.may_change && context.caller.subject.as_deref().is_some_and(|name| !is_same_person(name, planner))
 }
 
-/// Returns the problems that only this sidecar knows: maintenance switches and pushes that it could not store.
+/// Returns this sidecar's own problems: active maintenance modes, and buffered pushes that PostgreSQL has refused.
 async fn problems_of_this_server(app: &Shared) -> Vec<Value> {
     let buffer = buffer_status(app).await;
     let mut problems = Vec::new();

@@ -1,4 +1,4 @@
-//! Lists stored messages, in the form that several routes share.
+//! The query for listing messages, which several routes share.
 
 use super::context::Context;
 use crate::database::{Param, Statement};
@@ -20,14 +20,13 @@ pub struct MessageList {
     pub offset: i64,
     /// The ids of the partitions to search.
     pub partitions: Option<Vec<String>>,
-    /// The offsets of the messages to list. The message with the offset `offsets[i]` is in the partition
-    /// `partitions[i]`. `None` lists all messages.
+    /// If set, only the messages at these offsets are listed. The message with the offset `offsets[i]` is in the
+    /// partition `partitions[i]`.
     pub offsets: Option<Vec<i64>>,
     pub after: Option<String>,
 }
 
 impl MessageList {
-    /// Returns the JSON body of the response.
     pub async fn query(&self, context: &Context) -> Result<String, Problem> {
         let (is_redacted, payload_chars) = (context.is_redacted()?, context.number::<i32>("payloadChars")?);
         let params: [Param<'_>; 14] = [

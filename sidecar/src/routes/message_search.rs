@@ -1,4 +1,4 @@
-//! `/api/v1/messages/…`: searches for messages, waits for new ones, and returns what happened to one message.
+//! `/api/v1/messages/…`: searches for messages, waits for new ones, and shows a message's history.
 
 use super::context::{Context, HandlerResult, json};
 use super::message_list::MessageList;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const SEARCH: Statement = "SELECT json_build_object('partitionIds', s.partition_ids, 'offsets', s.offsets, 'next', s.next, \
      'searched', json_build_object('messages', s.searched, 'back', s.back, 'complete', s.next IS NULL))::text \
      FROM queen.search_messages($1::text::jsonpath, $2, $3, $4::text::timestamptz, $5::text::timestamptz, $6, $7, $8, redacted => $9) s";
-/// `milliseconds` in the result is the time that PostgreSQL needed, without the time that the call waited for a connection.
+/// Finds a queue's new messages. `milliseconds` is the query's execution time inside PostgreSQL.
 const TAIL: Statement = "SELECT json_build_object('partitionIds', t.partition_ids, 'offsets', t.offsets, 'next', t.next, 'skipped', t.skipped, \
          'milliseconds', (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000)::int)::text \
      FROM queen.tail_messages($1, $2, $3, $4) t";
@@ -39,7 +39,7 @@ const PAYLOAD: Statement = r#"
 
 /// Maximum time that a request can wait for new messages.
 const MAX_WAIT: Duration = Duration::from_secs(30);
-/// Clients can repeat a query for new messages without a pause if it takes less time than this.
+/// Polling for new messages is throttled only if the query takes at least this long.
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const NO_MESSAGE: &str = "there is no such message";
 /// Number of messages in the first response of `GET /api/v1/messages/tail`.
@@ -53,7 +53,7 @@ pub fn routes() -> Router<Shared> {
         .route("/api/v1/messages/tail", get(tail))
 }
 
-/// The partition ids and offsets of the messages that an SQL function has found, and other keys of the response.
+/// The result of a message search: the positions of the matches, and extra fields for the response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Found {
@@ -69,14 +69,13 @@ impl Found {
         serde_json::from_str(&found).map_err(|_| CallError::Lost)
     }
 
-    /// Responds with the messages, in the form of `GET /api/v1/messages`, and adds the keys in `rest` to the response.
+    /// Responds like `GET /api/v1/messages`, with the found messages and the extra fields in `rest`.
     async fn respond(self, context: &Context, queue: Option<String>) -> HandlerResult {
         let limit = self.offsets.len() as i64;
         let (partitions, offsets) = (Some(self.partition_ids), Some(self.offsets));
         let list = MessageList { queue, limit, partitions, offsets, ..MessageList::default() };
         let mut body = list.query(context).await?;
-        // Append the keys in `rest` to the JSON text of the response without parsing the text, because payloads must
-        // stay as they are.
+        // Append the fields of `rest` as text, because parsing and rewriting the response could alter payloads.
         body.pop();
         body.push(',');
         body.push_str(&Value::Object(self.rest).to_string()[1..]);
@@ -84,8 +83,7 @@ impl Found {
     }
 }
 
-/// Responds with the newest messages that fulfil a condition. The last argument is an array with the query parameters
-/// queue, partition, status, from, to and after.
+/// Responds with the newest messages that match `condition`.
 pub async fn search(
     context: &Context,
     condition: &str,
@@ -109,7 +107,7 @@ async fn life(context: Context) -> HandlerResult {
     context.find(LIFE, &[&partition, &offset, &context.is_redacted()?], NO_MESSAGE).await
 }
 
-/// Responds with the whole payload of a message that the caller otherwise sees redacted, and records this in the audit log.
+/// Responds with a message's unredacted payload, and records the access in the audit log.
 async fn reveal(context: Context, body: Bytes) -> HandlerResult {
     let [partition, offset] = json_body::strict_object(&body, &["partitionId", "offset"])?;
     let partition = json_body::string(partition, "partitionId")?.as_deref().and_then(ids::parse);
@@ -121,21 +119,21 @@ async fn reveal(context: Context, body: Bytes) -> HandlerResult {
     Ok(response)
 }
 
-/// Responds with the messages that were committed since the last request. If there are no new messages, waits for a
-/// commit.
+/// Responds with the messages that were added to a queue since the client's previous request. If there are no new
+/// messages, waits for a commit.
 async fn tail(context: Context) -> HandlerResult {
     let queue = context.text("queue").ok_or_else(|| Problem::bad_request("queue is required"))?;
     let (partition, after) = (context.text("partition"), context.text("after"));
     let wait = Duration::from_secs(context.number("wait")?.unwrap_or(0)).min(MAX_WAIT);
     let limit = if after.is_none() { FIRST_MESSAGES } else { context.limit()? };
     let deadline = Instant::now() + wait;
-    // Watch the commits before the first query, so that no commit is missed.
+    // Subscribe to the queue's commits before querying it, so that no new message is missed.
     let mut commits = context.app.pops.commits(context.caller.tenant, &queue);
     loop {
         let mut found = Found::query(&context, TAIL, &[&queue, &partition, &after, &limit]).await?;
         let took = found.rest.remove("milliseconds").and_then(|took| took.as_u64()).map(Duration::from_millis);
-        // Each query for new messages reads all partitions of the queue. Pause after a slow query for new messages, so
-        // that such queries use at most a tenth of a processor core of the database.
+        // Each query for new messages reads all partitions of the queue. After a slow query, pause nine times as long
+        // as it took, to limit the load on PostgreSQL.
         let next_query = Instant::now() + took.filter(|took| *took >= FAST_QUERY).unwrap_or_default() * 9;
         if after.is_none() || !found.offsets.is_empty() || !commits.next(next_query, deadline).await {
             let next_in = next_query.saturating_duration_since(Instant::now());

@@ -39,7 +39,7 @@ async fn list(context: Context) -> HandlerResult {
         return Err(Problem::bad_request(format!("status must be one of {}", STATUSES.join(", "))));
     }
     for (name, time) in [("from", &from), ("to", &to)] {
-        // Check the time parameters here, because PostgreSQL checks them only if there are messages.
+        // Validate `from` and `to` here, because PostgreSQL parses them only if it finds messages.
         if time.as_ref().is_some_and(|time| timestamps::parse(time).is_none()) {
             return Err(Problem::bad_request(format!("{name} must be a time such as 2026-01-31T12:00:00Z")));
         }
@@ -63,8 +63,8 @@ async fn list(context: Context) -> HandlerResult {
     Ok(json(StatusCode::OK, list.query(&context).await?))
 }
 
-/// Returns the partitions to which messages were written last, so that PostgreSQL does not have to read all partitions
-/// of a large queue. Returns `None` if there are fewer than [`MAX_PARTITIONS`] partitions.
+/// Returns the most recently written partitions, so that listing messages need not read every partition. Returns `None`
+/// if there are fewer than [`MAX_PARTITIONS`] partitions.
 async fn last_written(context: &Context, queue: Option<String>) -> Result<Option<Vec<String>>, CallError> {
     let sample = context.app.samples.get(context.caller.tenant, LAST_WRITTEN, &[queue]).await?;
     let written = sample.result.as_array().filter(|written| written.len() >= MAX_PARTITIONS);

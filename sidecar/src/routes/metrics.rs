@@ -58,8 +58,7 @@ async fn prometheus(State(app): State<Shared>) -> Response {
     write_values(&app, &mut text).await;
     write_calls(&app, &mut text);
     write_own_queues(&app, &mut text);
-    // Before reading message counts, check whether PostgreSQL can store messages, because a read-only standby could
-    // return outdated counts.
+    // Report message counts only from a writable database, because those of a standby could be outdated.
     let is_up = timeout(DATABASE_TIMEOUT, app.database.health()).await.is_ok_and(|database| database.is_healthy());
     text.value("queen_database_up", "1 if the database answers and can store messages.", u8::from(is_up));
     if is_up {

@@ -68,8 +68,7 @@ pub fn router(app: Shared) -> Router {
         .layer(axum::middleware::from_fn_with_state(app.clone(), body::read))
         .layer(axum::middleware::from_fn_with_state(app.clone(), request::handle))
         .with_state(app);
-    // Add this layer around the router instead of each route, because axum adds the header `Allow` to a response only
-    // after the layers of the route have run.
+    // Wrap the whole axum `Router` in this layer, because per-route layers run before axum adds the `Allow` header.
     Router::new().fallback_service(served).layer(axum::middleware::map_response(request::explain_wrong_method))
 }
 

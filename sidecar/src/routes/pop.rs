@@ -1,5 +1,4 @@
-//! `GET /api/v1/pop…`: pops from a queue, from a partition, or from all queues whose options `namespace` and `task`
-//! have given values.
+//! `GET /api/v1/pop…`: pops from a queue, from a partition, or from all queues with a given `namespace` or `task`.
 
 use super::ack::QUEUE_MODE;
 use super::context::{Context, HandlerResult, json};
@@ -18,13 +17,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 const DEFAULT_BATCH: i32 = 200;
-/// Maximum number of messages in a pop, because other consumers cannot get the leased messages.
+/// Maximum number of messages in a pop, so that one consumer cannot lease a huge backlog.
 const MAX_BATCH: i32 = 100_000;
 const MAX_PARTITIONS: i32 = 1000;
 /// Maximum duration of a lease that a client can request: 12 hours. A client can extend its lease later.
 pub const MAX_LEASE_SECONDS: i32 = 12 * 60 * 60;
-/// Pause before the response to a waiting pop while pop maintenance stops all deliveries, because the client would
-/// otherwise retry at once.
+/// Delay before answering a long poll while pops are paused for maintenance, so that clients do not retry in a tight
+/// loop.
 const MAINTENANCE_PAUSE: Duration = Duration::from_secs(1);
 
 pub fn routes() -> Router<Shared> {
@@ -49,7 +48,7 @@ async fn partition(context: Context, Path((queue, partition)): Path<(String, Str
     respond(&context, Target::Partition { queue, partition }).await
 }
 
-/// Runs a pop and responds with its messages. Error responses also contain the keys of a normal response, because
+/// Runs a pop and responds with its messages. A failed pop also returns the keys `success` and `messages`, because
 /// clients of Queen MQ expect them.
 async fn respond(context: &Context, target: Target) -> HandlerResult {
     pop(context, target).await.map_err(|mut problem| {
@@ -129,7 +128,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
     }
     let batch = context.number("batch")?.unwrap_or(DEFAULT_BATCH).clamp(1, MAX_BATCH);
     let partitions = match context.number::<i32>("partitions")? {
-        // In a request, a number of partitions below 1 means that there is no limit.
+        // A partition count below 1 asks for as many partitions as allowed.
         Some(n) if n < 1 => MAX_PARTITIONS,
         Some(n) => n.min(MAX_PARTITIONS),
         None if conflation == Some(true) => batch.clamp(1, 64),
@@ -152,7 +151,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
         auto_ack,
         subscription_mode: match mode.trim().to_ascii_lowercase().as_str() {
             "new" | "new-only" | "new_only" | "newonly" => "new",
-            // Treat every subscription mode that does not mean `new` as `all`, as Queen MQ does.
+            // As in Queen MQ, an unknown subscription mode means `all`.
             _ => "all",
         },
         subscription_from: context.param("subscriptionFrom").map(str::to_owned),

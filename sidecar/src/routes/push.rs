@@ -83,8 +83,8 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
     Ok(json(status, serde_json::to_string(results).map_err(|_| CallError::Lost)?))
 }
 
-/// Stores pushed messages on the sidecar's disk, from which they go to the database when push maintenance ends. Gives
-/// each message a transaction id, so that the database stores it only once, even if the sidecar sends it twice.
+/// Writes pushed messages to the push buffer. Gives each message a transaction id, so that the database stores it only
+/// once, even if the sidecar sends it twice.
 async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
@@ -99,8 +99,8 @@ async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'
     respond(StatusCode::CREATED, &buffered(&items, &ids, "buffered"))
 }
 
-/// Returns the results for messages that were stored on the sidecar's disk, with provisional message ids, because the
-/// database assigns the final ids later.
+/// Builds the response for messages in the push buffer. Buffered messages get provisional ids, because PostgreSQL
+/// assigns the final ones.
 fn buffered<'a>(items: &'a [PushItem<'_>], ids: &'a [String], status: &'static str) -> Vec<Pushed<'a>> {
     let mut first = HashMap::new();
     let results = items.iter().zip(ids).enumerate().map(|(index, (item, id))| {

@@ -17,8 +17,7 @@ use serde_json::{Value, json as value};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum time for the users' functions that summarise the dead letters of a dry run (queue option
-/// `deadLetterEffect`).
+/// Timeout for the SQL functions named in the queue option `deadLetterEffect`.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// SQLSTATE of a cancelled statement.
 const CANCELLED: &str = "57014";
@@ -81,10 +80,9 @@ async fn create(context: Context, body: Bytes) -> HandlerResult {
     Ok(json(status, plan.to_string()))
 }
 
-/// Returns the results of users' functions that summarise the dead letters of a dry run, such as the number of failed
-/// orders. Returns null if no queue of the dry run names a function in its option `deadLetterEffect`. If a user's
-/// function for the summary fails or takes too long, its error is part of the result, so that the dry run still
-/// succeeds.
+/// Summarises a replay plan's dead letters with the SQL function named in the queue option `deadLetterEffect`. Returns
+/// null if none of the replay plan's queues sets `deadLetterEffect`. If a `deadLetterEffect` function fails or times
+/// out, the replay plan's dry run still succeeds and shows the error.
 async fn effect(context: &Context, body: &str) -> Value {
     let result = context.app.database.call_within(EFFECT_TIMEOUT, context.caller.tenant, EFFECT, &[&body]).await;
     match result.map(|rows| serde_json::from_str::<Value>(&rows).unwrap_or_default()) {
@@ -97,8 +95,7 @@ async fn effect(context: &Context, body: &str) -> Value {
     }
 }
 
-/// Creates a route that changes the state of a replay plan, for example pauses the plan. The route calls the SQL
-/// function in `statement` with the plan's id.
+/// Creates a route that runs `statement` with the id of a replay plan, for example to pause it.
 fn step(statement: Statement) -> MethodRouter<Shared> {
     post(move |context: Context, Path(id): Path<String>, body: Bytes| async move {
         let [] = json_body::strict_optional_object(&body, &[])?;
@@ -114,8 +111,8 @@ fn note(body: &Bytes) -> Result<Option<String>, Problem> {
 async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let (id, note) = (plan_id(&id)?, note(&body)?);
     if context.caller.subject.is_none() {
-        // Refuse an approval without a token, because the sidecar's login would otherwise count as the person who
-        // approves.
+        // Anonymous clients may not approve a replay plan, because the sidecar's login would be recorded as the
+        // approver.
         let error =
             "approving needs an authenticated subject: a token with the claim sub, or SQL with a personal login";
         return Err(Problem::new(StatusCode::FORBIDDEN, error));

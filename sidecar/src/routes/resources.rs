@@ -1,4 +1,4 @@
-//! `/api/v1/resources/…`: lists queues, and the values of the queue options `namespace` and `task`, with their counts.
+//! `/api/v1/resources/…`: message counts by queue, `namespace` and `task`.
 
 use super::activity::{merge, per_second};
 use super::context::{Context, HandlerResult, json, ok, sampled};
@@ -58,15 +58,16 @@ async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
 /// Responds with the number of messages that a consumer group has not settled.
 async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, DEPTH, &[Some(queue), context.text("group")]).await?;
-    // Write the totals before the partitions, because scripts read the first number with the name `pending`.
+    // Write the totals before the partitions, because client scripts take the first `pending` in the response as the
+    // total.
     let totals = page["totals"].to_string();
     let totals = totals.trim_end_matches('}');
     let body = format!("{totals},\"partitions\":{},\"next\":{}}}", page["partitions"], page["next"]);
     Ok(json(StatusCode::OK, body))
 }
 
-/// Responds with the consumer groups of a queue, and how far one group is behind in the queue's partitions: the group
-/// in the query parameter `group`, or by default the group that is furthest behind.
+/// Responds with a queue's consumer groups, and with one group's lag in each partition. The query parameter `group`
+/// defaults to the group with the largest lag.
 async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let order = context.text("order").unwrap_or_else(|| "behind".to_owned());
     if !["behind", "name"].contains(&order.as_str()) {
@@ -79,7 +80,7 @@ async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResul
     Ok(ok(&context.app.samples.get(context.caller.tenant, STATUS, &params).await?.result))
 }
 
-/// Responds with the queues, consumer groups and partitions whose names begin with a text.
+/// Responds with the queues, consumer groups and partitions whose names begin with `prefix`.
 async fn find(context: Context) -> HandlerResult {
     context.query(FIND, &[&context.text("prefix").unwrap_or_default()]).await
 }

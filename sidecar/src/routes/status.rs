@@ -136,8 +136,8 @@ async fn buffers(State(app): State<Shared>) -> Response {
     }))
 }
 
-/// Returns the current numbers of queues and partitions. Refreshes nothing, because messages are counted when a client
-/// asks.
+/// Returns the current numbers of queues and partitions. Despite its name, this route refreshes nothing, because queen
+/// counts messages on demand.
 async fn refresh(context: Context) -> HandlerResult {
     let sample = counts::all(&context).await?;
     let overview = &sample.result["overview"];

@@ -27,8 +27,7 @@ pub fn routes() -> Router<Shared> {
         .route("/auth/logout", post(|| async { ok(&value!({ "ok": true })) }))
 }
 
-/// Returns the state of the buffer on the sidecar's disk, which stores pushes while push maintenance keeps them out of
-/// the database.
+/// Returns the state of the push buffer.
 pub async fn buffer_status(app: &Shared) -> BufferStatus {
     let app = app.clone();
     tokio::task::spawn_blocking(move || app.maintenance.status()).await.unwrap_or_default()
@@ -95,9 +94,7 @@ async fn turn_pops(State(app): State<Shared>, body: Bytes) -> HandlerResult {
     })))
 }
 
-/// Turns push maintenance (pushes are stored on the sidecar's disk) or pop maintenance (pops return no messages) on or
-/// off, according to the request body. Returns true if the request has turned maintenance on, and false if it has
-/// turned maintenance off.
+/// Turns a maintenance mode on or off as the request asks, and returns whether it is now on.
 async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Problem> {
     let [enabled] = json_body::optional_object(body, &["enabled"]).unwrap_or_default();
     let is_on = enabled.and_then(|enabled| enabled.parse().ok());
@@ -122,8 +119,8 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
     Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "").with_body(body))
 }
 
-/// Responds that this sidecar shares no state with other sidecars. Servers of Queen MQ in a cluster share state, but
-/// sidecars do not, because PostgreSQL stores it.
+/// Responds that this sidecar shares no state with other sidecars. Unlike the servers of a Queen MQ cluster, sidecars
+/// coordinate only through PostgreSQL.
 async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Response {
     ok(&value!({
         "enabled": false,
@@ -140,9 +137,8 @@ async fn notify(context: Context, body: Bytes) -> HandlerResult {
     Ok(ok(&value!({ "status": "ok" })))
 }
 
-/// The roles, beginning with the highest one. Each role has its name, a route that only this role and higher roles may
-/// use, and the levels that the role includes. [`me`] finds out the role of a token by checking which of these routes
-/// the token may use.
+/// For each role, highest first: its name, a route that requires it, and its access levels. [`me`] determines a token's
+/// role by testing the token against each route in `ROLES`.
 const ROLES: [(&str, Method, &str, &[&str]); 4] = [
     ("admin", Method::GET, "/api/v1/system/maintenance", &["read-only", "read-write", "admin"]),
     ("read-write", Method::POST, "/api/v1/ack", &["read-only", "read-write"]),

@@ -1,4 +1,4 @@
-//! Routes that work without a database: maintenance mode, metrics and analytics.
+//! Tests the routes that work without a database: maintenance mode, metrics and analytics.
 
 use super::router;
 use crate::config::Config;
@@ -17,7 +17,7 @@ struct Settings {
     config: Config,
 }
 
-/// The routes, and the folder of the push buffer.
+/// A sidecar under test, with a temporary folder for its push buffer.
 struct Server {
     router: Router,
     folder: PathBuf,
@@ -73,8 +73,7 @@ async fn pushes_are_buffered_during_push_maintenance() {
     assert_eq!(body[1]["message_id"], body[2]["message_id"]);
     let (_, body) = server.json("GET", SWITCH, "").await;
     assert_eq!((&body["bufferedMessages"], &body["bufferStats"]["dbHealthy"]), (&json!(3), &json!(false)));
-    // After push maintenance, new pushes are also stored on the sidecar's disk until the earlier ones are in the
-    // database.
+    // After push maintenance, new pushes still go to the push buffer until it is empty.
     server.json("POST", SWITCH, r#"{"enabled":false}"#).await;
     let (status, body) = server.json("POST", "/api/v1/push", r#"{"items":[{"queue":"q","payload":4}]}"#).await;
     assert_eq!((status, &body[0]["status"]), (201, &json!("buffered")));
@@ -156,7 +155,7 @@ async fn routes_for_clusters_respond_as_a_single_server() {
     }
 }
 
-/// Parses the text format of Prometheus. Returns the metrics with their number of values.
+/// Parses the text format of Prometheus. Returns each metric's name and its number of samples.
 fn metrics(text: &str) -> Vec<(String, usize)> {
     let mut metrics: Vec<(String, usize)> = Vec::new();
     let mut lines = text.lines().peekable();

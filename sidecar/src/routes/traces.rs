@@ -1,4 +1,4 @@
-//! `/api/v1/traces…`: stores and lists notes of consumers about messages.
+//! `/api/v1/traces…`: stores and lists the traces of messages.
 
 use super::ack::QUEUE_MODE;
 use super::context::{Context, HandlerResult, json};

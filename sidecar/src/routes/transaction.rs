@@ -40,8 +40,8 @@ async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     }
 }
 
-/// Returns an error if a list in the request has too many elements. PostgreSQL finds all errors in the request except
-/// too long lists, and returns them as the result of the transaction.
+/// Returns an error if a list in the request has too many elements. The sidecar leaves most validation of a transaction
+/// request to PostgreSQL.
 fn check_lengths(text: &str) -> Result<(), Problem> {
     const LISTS: [&str; 2] = ["operations", "requiredLeases"];
     if text.trim_start().starts_with('[') {

@@ -17,7 +17,7 @@ struct Settings {
     config: Config,
 }
 
-/// Returns the sidecar's routes, with the address of a database that does not exist, because the tests use no database.
+/// Returns the sidecar's routes, configured with a nonexistent database.
 fn router() -> Router {
     let arguments = ["queen", "--database-url", "host=/nonexistent user=nobody dbname=none"];
     crate::routes::router(crate::state::App::new(Settings::parse_from(arguments).config).unwrap())
@@ -40,8 +40,8 @@ fn concrete(path: &str) -> String {
     path.split('/').map(|part| if part.starts_with('{') { "x" } else { part }).collect::<Vec<_>>().join("/")
 }
 
-/// Returns the methods of a route. Sends a request with the method OPTIONS, which no route has, because the response
-/// 405 lists the methods that the route has.
+/// Returns the methods of a route. Sends an unsupported OPTIONS request, because the 405 response lists the route's
+/// methods.
 async fn allowed(router: &Router, path: &str) -> Option<BTreeSet<String>> {
     let request = Request::builder().method(Method::OPTIONS).uri(concrete(path)).body(Body::empty()).unwrap();
     let answer = router.clone().oneshot(request).await.unwrap();
@@ -62,12 +62,12 @@ fn all_routes_are_documented() {
     let documented = documented();
     let mut served = 0;
     for file in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/routes")) {
-        // axum cannot list its routes, but each is a literal in a call of `route`.
+        // axum cannot list its routes, so search the source code for them.
         let source = std::fs::read_to_string(&file).unwrap();
         for call in source.split(".route(").skip(1) {
             let literal = call.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
             let (path, _) = literal.unwrap_or_else(|| panic!("{}: a route that is not a literal", file.display()));
-            // OpenAPI has no parameters that match several segments of a path.
+            // OpenAPI has no wildcard parameters, so treat `{*path}` as `{path}`.
             let path = &path.replace("{*", "{");
             assert!(documented.contains_key(path), "{path} is not documented ({})", file.display());
             served += 1;
