@@ -1,9 +1,7 @@
-//! Calls PostgreSQL regularly, so that it puts scheduled messages into their queues on time, and runs replay plans,
-//! retention and housekeeping.
+//! Calls PostgreSQL regularly to deliver scheduled messages and to run replay plans, retention and other cleanup.
 //!
-//! Several sidecars and PostgreSQL's background workers can run replay plans and maintenance at the same time, because
-//! PostgreSQL decides what to do and how fast. Calls for maintenance use a separate connection, because the connection
-//! pool is for short calls.
+//! PostgreSQL coordinates the background work, so several sidecars and background workers can run it at the same time.
+//! Background work has its own database connection, because the pool is for short calls.
 
 use crate::database::Statement;
 use crate::error::CallError;
@@ -17,11 +15,10 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 const RECORD_COUNTS: Statement = "SELECT queen.record_counts($1)::text";
 const RUN_MAINTENANCE: &str = "CALL queen.run_maintenance(1000)";
 
-/// Maximum time between two calls for replay plans and scheduled messages.
+/// Maximum time between two checks for due replay plans and scheduled messages.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time between two calls for maintenance. PostgreSQL returns the time until the next maintenance step, but
-/// this step may become necessary earlier.
+/// Maximum time between two calls of `queen.run_maintenance`, in case cleanup is due earlier than PostgreSQL predicted.
 const MAX_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Counts the waiting pops of each queue once a minute.
@@ -34,8 +31,8 @@ pub async fn count_waiting_pops(app: Shared) {
     }
 }
 
-/// Records the message counts of all consumer groups at the start of each minute, for charts of the past. If there are
-/// several sidecars, PostgreSQL lets only one of them record the message counts.
+/// Records the message counts of all consumer groups every minute, for the history charts. If there are several
+/// sidecars, PostgreSQL lets only one of them record the message counts.
 pub async fn record_counts(app: Shared) {
     let all_tenants = app.config.tenancy_header;
     loop {
@@ -47,7 +44,7 @@ pub async fn record_counts(app: Shared) {
     }
 }
 
-/// Runs replay plans and maintenance, and adds due scheduled messages to their queues, until the sidecar stops.
+/// Calls [`run_due`] in a loop until the sidecar stops.
 pub async fn run(app: Shared) {
     let mut client = None;
     let mut all_tenants = app.config.tenancy_header;
@@ -74,12 +71,12 @@ pub async fn run(app: Shared) {
     }
 }
 
-/// Runs the replay plans and the maintenance that are due, and adds due scheduled messages to their queues. Returns the
-/// time until the next scheduled message.
+/// Runs the background work that is due: replay plans, cleanup and scheduled messages. Returns the time until the next
+/// scheduled message.
 ///
-/// Each call of an SQL procedure takes about a second at most, so that the sidecar can stop. `queen.run_replays`,
-/// `queen.run_maintenance` and `queen.run_timers` commit after each step, so they cannot be called inside a
-/// transaction.
+/// Each SQL procedure runs for about a second at most, so that it does not delay the sidecar's shutdown.
+/// `queen.run_replays`, `queen.run_maintenance` and `queen.run_timers` commit after each step, so they cannot be called
+/// inside a transaction.
 async fn run_due(
     app: &Shared,
     client: &mut Option<Client>,
@@ -90,8 +87,7 @@ async fn run_due(
         Some(client) => client,
         None => client.insert(app.database.connect().await?),
     };
-    // Run no replay plans during push maintenance, because the sidecar can store pushed messages on its own disk then,
-    // but not replayed ones.
+    // Run no replay plans during push maintenance, because replayed messages cannot go to the push buffer.
     if !app.maintenance.pushes_paused() {
         client.simple_query(&format!("CALL queen.run_replays(1000, {all_tenants})")).await?;
         if *next_maintenance <= Instant::now() {
@@ -103,7 +99,7 @@ async fn run_due(
     Ok(next_call(&result).unwrap_or(POLL_INTERVAL))
 }
 
-/// Reads the time until the next call, `nextMs` in milliseconds, from the JSON result of an SQL procedure.
+/// Reads from an SQL procedure's result how long to wait before calling the procedure again.
 fn next_call(result: &[SimpleQueryMessage]) -> Option<Duration> {
     let row = result.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0),

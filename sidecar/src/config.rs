@@ -109,7 +109,7 @@ impl Config {
         self.bind.unwrap_or(default.into())
     }
 
-    /// Checks that the settings fit together.
+    /// Checks that the settings are valid and consistent.
     pub fn check(&self) -> Result<(), String> {
         if self.tenancy_header && !self.trusted_proxy {
             let problem = "QUEEN_TENANCY_HEADER lets every client choose its tenant unless a proxy sets the header; if one \

@@ -5,15 +5,12 @@ use axum::response::{IntoResponse, Response};
 use queen_core::ErrorKind;
 use serde_json::{Value, json};
 
-/// The value of `code` in a response that says that the sidecar has not enough memory for the request now, so that the
-/// client should repeat the request.
+/// The error code that tells a client to retry because the sidecar is short of memory.
 const NO_MEMORY: &str = "no_room";
 const NO_MEMORY_RETRY_SECONDS: u16 = 1;
 
-/// The SQLSTATEs of errors that only the client can solve: values that PostgreSQL cannot parse or store, such as
-/// invalid numbers, times or UUIDs, and calls that the database does not support (`0A000`). For example, a router (a
-/// database that forwards calls to several PostgreSQL servers) raises `0A000` if the queues of a call are on more than
-/// one server.
+/// SQLSTATEs of errors caused by the client: invalid values and unsupported calls. A router raises `0A000` (not
+/// supported) if one call involves several shards.
 const CLIENT_ERRORS: [&str; 10] =
     ["0A000", "22003", "22007", "22008", "22015", "22021", "22023", "22P02", "22P05", "42601"];
 
@@ -60,7 +57,7 @@ impl Problem {
     }
 }
 
-/// The error text of a response, which is added to the response as an extension, so that the middleware can log it.
+/// An axum response extension that passes the error text to the logging middleware.
 #[derive(Clone, Debug)]
 pub struct ErrorText(pub String);
 
@@ -84,13 +81,13 @@ pub enum CallError {
     /// No connection to PostgreSQL was available, so nothing was changed. The error text is the same as in Queen MQ.
     #[error("pool")]
     NoConnection,
-    /// The memory limit for requests and responses is reached. Nothing has changed in the database.
+    /// The sidecar's memory budget is used up, so the request has changed nothing.
     #[error("too many large requests or responses are in progress; nothing was changed, retry in a moment")]
     NoMemory,
-    /// The result of a query is longer than a response may be.
+    /// A query result exceeds the size limit for responses.
     #[error("the response would have {bytes} bytes, but at most {limit} are sent; ask for less, with a smaller limit")]
     TooLarge { bytes: usize, limit: usize },
-    /// The connection to PostgreSQL was lost during the call, so it is unknown whether the call has changed something.
+    /// The connection to PostgreSQL was lost during a statement, which may or may not have committed.
     #[error("the connection to the database was lost during the call; it is unknown whether it had an effect")]
     Lost,
     /// PostgreSQL has reported an error, and has changed nothing.
@@ -128,7 +125,7 @@ impl CallError {
         ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state)
     }
 
-    /// Returns the value of the key `code` in the error response, or `None` if the response has no such key.
+    /// Returns the machine-readable `code` for the error response, if this error has one.
     pub fn code(&self) -> Option<&'static str> {
         match self {
             CallError::NoMemory => Some(NO_MEMORY),

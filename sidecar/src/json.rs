@@ -1,4 +1,4 @@
-//! Builds JSON text without parsing or copying values that are already JSON, and reads lists in JSON values.
+//! Helpers for building JSON text and reading JSON arrays.
 
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub fn rows<'a>(value: &'a Value, key: &str) -> &'a [Value] {
     value[key].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Removes the last elements of a list whose JSON text would be longer than `max_bytes`.
+/// Shortens a list until its JSON text fits into `max_bytes`.
 pub fn truncate(list: &mut Vec<Value>, max_bytes: usize) {
     let mut bytes = 0;
     let fitting = list.iter().take_while(|element| {

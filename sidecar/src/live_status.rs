@@ -1,8 +1,7 @@
 //! The data that all pages of the console show: current problems, and the progress and rates of all consumer groups.
 //!
-//! All viewers of a tenant share one result of `queen.status`, so PostgreSQL runs the same number of queries for one
-//! viewer as for many, and none without viewers. Once a minute, the sidecar keeps the message counts of the newest
-//! result, to compute how many messages each group processes per second, and whether a group is catching up.
+//! All open consoles of a tenant share one result of `queen.status`, so more consoles cause no more queries. The
+//! sidecar saves the message counts once a minute, to compute each group's throughput and the trend of its lag.
 
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
@@ -15,19 +14,16 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Minimum time between two queries for the same tenant.
+/// Minimum time between two calls of `queen.status` for the same tenant.
 const QUERY_INTERVAL: Duration = Duration::from_secs(2);
-/// If there is an older result of `queen.status` for a tenant, clients wait at most this long for a new result.
+/// Maximum time that a client waits for `queen.status` before it gets the cached result instead.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// To calculate messages per second, a new result is compared with an earlier result that is at least this old. If all
-/// earlier results of `queen.status` are younger than [`RATE_PERIOD`], the messages per second are calculated from the
-/// oldest and the new result.
+/// Message rates are averaged over at least this period, once there is enough history.
 const RATE_PERIOD: Duration = Duration::from_secs(10);
 const KEPT_INTERVAL: Duration = Duration::from_secs(60);
 const HISTORY_LENGTH: Duration = Duration::from_secs(600);
 const MAX_GROUPS: usize = 200;
-/// Maximum size of the list of groups in bytes. If the groups' names are long, the list has fewer than [`MAX_GROUPS`]
-/// groups.
+/// Maximum size of the consumer group list in a status response, in bytes.
 const MAX_GROUP_BYTES: usize = 40 << 10;
 
 type SharedView = Arc<tokio::sync::Mutex<View>>;
@@ -47,20 +43,19 @@ struct View {
     history: History,
 }
 
-/// The status of a tenant, without the parts that depend on the caller or on this sidecar.
+/// The part of a tenant's status that comes from PostgreSQL and is the same for all clients.
 #[derive(Debug)]
 pub struct Status {
     pub at: Value,
     pub totals: Value,
-    /// The list `attention` (current problems) in the result of `queen.status`, without delays of groups that are
-    /// catching up.
+    /// The problems that `queen.status` reports, except the lag of groups that are catching up.
     pub attention: Vec<Value>,
     pub groups: Vec<Value>,
-    /// Number of groups that are not in `groups`.
+    /// Number of consumer groups omitted from `groups` to limit its size.
     pub more: usize,
 }
 
-/// The reason why PostgreSQL returns no new result of `queen.status`, and the time of the first error.
+/// Why and since when `queen.status` has been failing.
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub since: String,
@@ -83,8 +78,8 @@ struct History {
 
 struct Past {
     at: Instant,
-    /// The message counts of each consumer group, and of all queues together. The keys of `counts` are hashes of the
-    /// names of queue and group, because these names can be long.
+    /// The message counts of each consumer group, and of all queues together. `counts` is keyed by a hash of the queue
+    /// and group names, to save memory.
     counts: HashMap<u64, Counts>,
 }
 
@@ -96,9 +91,8 @@ struct Counts {
 }
 
 impl LiveStatus {
-    /// Returns the status of a tenant. Queries PostgreSQL at most once in two seconds for each tenant. If PostgreSQL
-    /// does not respond, returns the tenant's previous status with the error, or only the error if the tenant has no
-    /// previous status.
+    /// Returns the status of a tenant. Queries PostgreSQL at most once in two seconds for each tenant. If the status
+    /// query fails, returns the error together with the last known status, if there is one.
     pub async fn get(&self, samples: &Samples, tenant: Tenant) -> Result<Now, CallError> {
         let view = self.view(tenant);
         let mut view = view.lock().await;
@@ -111,7 +105,7 @@ impl LiveStatus {
         Ok(Now { status: status.clone(), failure: view.failure.clone(), next_in: pause.max(sample.time_left()) })
     }
 
-    /// Returns the stored results for a tenant, and removes the results that no client has requested for ten minutes.
+    /// Returns a tenant's cached status. Evicts tenants whose status has not been requested for ten minutes.
     fn view(&self, tenant: Tenant) -> SharedView {
         let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
         tenants.retain(|_, (looked, _)| looked.elapsed() < HISTORY_LENGTH);
@@ -133,7 +127,7 @@ impl View {
                     self.failure = Some(Failure { since, error: error.to_string() });
                     return Ok(());
                 }
-                // The query continues after this timeout, so a later call gets its result.
+                // The status query keeps running in the background, so a later request gets its result.
                 Err(_) => return Ok(()),
             },
         };
@@ -147,8 +141,8 @@ impl View {
 }
 
 impl History {
-    /// Adds the numbers of messages per second to a result of `queen.status`. Also keeps the result's message counts,
-    /// unless message counts were kept in the last minute.
+    /// Adds message rates to a result of `queen.status`. Saves the message counts in the history, at most once a
+    /// minute.
     fn add(&mut self, result: &Value) -> Status {
         self.results.retain(|past| past.at.elapsed() < HISTORY_LENGTH + KEPT_INTERVAL);
         let (groups, totals) = (rows(result, "groups"), &result["totals"]);
@@ -193,8 +187,8 @@ impl History {
         self.hasher.hash_one((row["queue"].as_str(), row["group"].as_str()))
     }
 
-    /// Returns how many messages were pushed and processed per second since an earlier result. Returns `None` for a count
-    /// that has become smaller, because the group was moved back or a queue was deleted.
+    /// Returns how many messages were recently pushed and processed per second. A rate is `None` if its message count
+    /// has decreased, for example after a seek.
     fn rates(&self, row: &Value) -> [Option<f64>; 2] {
         let is_old_enough = |past: &&Past| past.at.elapsed() >= RATE_PERIOD;
         let Some(past) = self.results.iter().rev().find(is_old_enough).or(self.results.front()) else {
@@ -237,7 +231,7 @@ mod tests {
         })
     }
 
-    /// Moves the times of all results in `history` into the past by `seconds`, as if this time had passed.
+    /// Makes all entries of `history` older by `seconds`.
     fn age(history: &mut History, seconds: u64) {
         for past in &mut history.results {
             past.at -= Duration::from_secs(seconds);

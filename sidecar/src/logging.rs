@@ -15,8 +15,7 @@ pub fn start(config: &Config) -> Result<(), String> {
 }
 
 fn filter(text: &str) -> Result<EnvFilter, String> {
-    // Refuse a misspelt level, because the logging library would treat it as the name of a module, and log only this
-    // module.
+    // Refuse a misspelt log level, because `EnvFilter` would take it for a module name and log nothing else.
     let is_level = |word: &str| word.parse::<LevelFilter>().is_ok();
     let words = text.split(',').map(str::trim).filter(|word| !word.is_empty());
     let has_invalid_level = words.into_iter().any(|word| !word.contains(['=', '[']) && !is_level(word));

@@ -2,11 +2,10 @@
 //! bodies have one memory budget, and responses have another.
 //!
 //! - Request bodies and responses up to [`SMALL`] bytes do not count towards the memory limits.
-//! - Requests and responses above [`MEDIUM`] bytes use at most three quarters of a budget, so that there is memory for
-//!   smaller ones even if clients stall.
-//! - A request body or response that is larger than three quarters of its memory budget may exceed the budget, but only
-//!   while no other body or response above [`MEDIUM`] bytes uses the same budget. So even with the smallest memory
-//!   budget, the sidecar can handle the largest request.
+//! - Bodies above [`MEDIUM`] bytes may together use three quarters of a memory budget, leaving the rest for smaller
+//!   ones.
+//! - A single huge request or response may exceed its memory budget, but only while that budget holds no other body
+//!   above [`MEDIUM`] bytes. Even the smallest memory budget admits the largest request.
 //! - A request never waits for memory while it has reserved some, so requests cannot deadlock.
 
 use crate::error::CallError;
@@ -21,8 +20,8 @@ pub const SMALL: usize = 64 << 10;
 pub const MEDIUM: usize = 4 << 20;
 /// Maximum time that a request waits for memory.
 pub const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Unit in which memory is reserved, in bytes. Memory is not reserved in single bytes, because one request could then
-/// need more than 2^32 - 1 permits, the maximum of `acquire_many_owned`.
+/// Unit in which memory is reserved, in bytes. One semaphore permit per byte would overflow the `u32` that
+/// `acquire_many_owned` takes.
 const PAGE: usize = 4 << 10;
 
 #[derive(Clone, Debug)]
@@ -84,7 +83,7 @@ impl Budget {
         Ok(MemoryPermit { bytes, pages: take(&self.free).await?, large })
     }
 
-    /// Returns how much memory all large requests or responses together may use.
+    /// Returns the part of the memory budget available to bodies above [`MEDIUM`] bytes.
     pub fn large_share(&self) -> usize {
         self.pages / 4 * 3 * PAGE
     }
@@ -93,7 +92,7 @@ impl Budget {
         u32::try_from(bytes.min(self.large_share()).div_ceil(PAGE)).unwrap_or(u32::MAX)
     }
 
-    /// Counts a request that is refused because there is not enough memory, and returns the error for it.
+    /// Counts a request refused for lack of memory, and returns [`CallError::NoMemory`].
     pub fn count_refusal(&self) -> CallError {
         self.refused.fetch_add(1, Relaxed);
         CallError::NoMemory
@@ -101,13 +100,13 @@ impl Budget {
 }
 
 impl MemoryPermit {
-    /// Returns the size of the request body or response for which memory was reserved, in bytes.
+    /// Returns the size of the memory reservation, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Releases the memory that a request body or response does not need, when its final size is known. Returns `None`
-    /// if the size is so small that no reserved memory is needed.
+    /// Shrinks the memory reservation to `bytes`. Releases all reserved memory and returns `None` if `bytes` is at most
+    /// [`SMALL`].
     pub fn shrink_to(mut self, bytes: usize) -> Option<MemoryPermit> {
         let pages = bytes.div_ceil(PAGE);
         let free_rest = |permit: &mut OwnedSemaphorePermit| {
@@ -120,7 +119,7 @@ impl MemoryPermit {
         (bytes > SMALL).then_some(self)
     }
 
-    /// Returns the request body or response as bytes that keep the memory reserved until they are sent or dropped.
+    /// Wraps `item` in a `Bytes` that holds this memory reservation until dropped.
     pub fn hold(self: Arc<Self>, item: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         struct Held<T>(T, #[allow(dead_code)] Arc<MemoryPermit>);
         impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {

@@ -1,9 +1,8 @@
-//! Keeps results of queries that many clients repeat, so that all clients can share them.
+//! Caches the results of statistics queries for all clients.
 //!
 //! Dashboards and Prometheus request new figures every few seconds, but a query that reads many partitions can take
-//! seconds. To run slow queries less often, the sidecar uses the result of a query again for [`REUSE_FACTOR`] times as
-//! long as the query took. PostgreSQL therefore uses at most a tenth of a processor core for each query whose results
-//! are shared, regardless of the number of clients.
+//! seconds. The result of a slow query is cached for [`REUSE_FACTOR`] times the query's duration. Each slow, cached
+//! query uses at most a tenth of a CPU core in PostgreSQL, however many clients ask.
 
 use crate::database::{Database, Param, Statement};
 use crate::error::CallError;
@@ -20,29 +19,27 @@ pub const COUNTS: Statement = include_str!("../sql/sample.sql");
 pub const QUEUES: Statement = include_str!("../sql/queues.sql");
 /// Returns metrics of dead letters, scheduled messages and maintenance.
 pub const DLQ_METRICS: Statement = include_str!("../sql/dlq_metrics.sql");
-/// Returns the partitions to which messages were written last. The parameter is the name of a queue, or `None` for all
-/// queues.
+/// Returns the most recently written partitions. The parameter is the name of a queue, or `None` for all queues.
 pub const LAST_WRITTEN: Statement = include_str!("../sql/last_written.sql");
 /// Returns current problems, and how far all consumer groups are behind.
 pub const STATUS: Statement = "SELECT queen.status(NULL)::text";
-/// Returns the charts of a queue and a consumer group. The parameters are the name of the queue (`None` for all
-/// queues), the name of the group (`None` for the group that is furthest behind), and the length of the charts' period
-/// until now, in seconds.
+/// Returns the chart data of the queue `$1` and the group `$2` for the last `$3` seconds. A NULL queue means all
+/// queues, and a NULL group means the group with the largest lag.
 pub const RECENT_HISTORY: Statement =
     "SELECT queen.history($1, $2, clock_timestamp() - $3::text::int * interval '1 second')::text";
-/// Maximum number of partitions in the result of a query for the newest or the oldest partitions. `last_written.sql`
-/// contains the same limit as `MAX_PARTITIONS`, and `lagging.sql` a limit that is higher by one.
+/// Maximum number of partitions listed by `last_written.sql` and `lagging.sql`. `last_written.sql` hard-codes
+/// `MAX_PARTITIONS`, and `lagging.sql` hard-codes `MAX_PARTITIONS + 1`.
 pub const MAX_PARTITIONS: usize = 1000;
 
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const REUSE_FACTOR: u32 = 10;
-/// The result of [`RECENT_HISTORY`] is used again for at least this time, because it changes only once a minute.
+/// Minimum time to cache the result of [`RECENT_HISTORY`], which changes only once a minute.
 const HISTORY_REUSE_TIME: Duration = Duration::from_secs(20);
-/// While a query runs again, clients get the query's old result, unless it is older than its reuse time multiplied by
-/// this factor.
+/// Maximum age of a cached query result, as a multiple of its `reuse_time`. Clients may get a stale query result while
+/// it is being refreshed.
 const MAX_AGE_FACTOR: u32 = 3;
 
-/// The newest result of each query.
+/// A cache with the newest result of each query.
 #[derive(Clone)]
 pub struct Samples {
     database: Database,
@@ -71,7 +68,7 @@ impl Sample {
         self.began.elapsed().as_secs()
     }
 
-    /// Returns the time for which the result will still be used.
+    /// Returns the time until this cached result needs a refresh.
     pub fn time_left(&self) -> Duration {
         self.reuse_time.saturating_sub(self.began.elapsed())
     }
@@ -81,7 +78,7 @@ impl Sample {
     }
 }
 
-/// Returns for how long the result of a query is used again. `took` is the duration of the query.
+/// Returns how long to cache a query's result, given how long the query took.
 fn reuse_time(statement: Statement, took: Duration) -> Duration {
     let shortest = if statement == RECENT_HISTORY { HISTORY_REUSE_TIME } else { Duration::ZERO };
     if took < FAST_QUERY { shortest } else { shortest.max(took * REUSE_FACTOR) }
@@ -98,8 +95,7 @@ impl Samples {
         Samples { database, newest: Arc::default() }
     }
 
-    /// Returns the result of a query or, if the query is slow, possibly the result of an earlier run. Returns null if
-    /// the query finds nothing.
+    /// Returns the result of a query, from the cache if possible. Returns null if the query finds nothing.
     pub async fn get(
         &self,
         tenant: Tenant,
@@ -113,8 +109,7 @@ impl Samples {
             if sample.began.elapsed() >= sample.reuse_time
                 && let Ok(running) = newest.running.clone().try_lock_owned()
             {
-                // Start the query without waiting for it, because this client gets the old result, and the next client
-                // the new one.
+                // Refresh the cache in the background, and give this client the stale result.
                 tokio::spawn(self.clone().run(key, newest, running));
             }
             return Ok(sample);
@@ -127,8 +122,7 @@ impl Samples {
         tokio::spawn(self.clone().run(key, newest, running)).await.map_err(|_| CallError::Lost)?
     }
 
-    /// Returns the entry of the map `newest` that contains the newest result of a query. Before adding an entry to the
-    /// map `newest`, removes the entries with old query results.
+    /// Returns the cache entry of a query. Evicts expired cache entries before adding a new one.
     fn newest(&self, key: &Key) -> Arc<Newest> {
         let mut all = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if !all.contains_key(key) {

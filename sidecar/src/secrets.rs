@@ -6,9 +6,9 @@ use std::process::Command;
 
 const SECRETS: [&str; 4] = ["DATABASE_URL", "PGPASSWORD", "JWT_SECRET", "JWT_PUBLIC_KEY"];
 
-/// If an environment variable such as `JWT_SECRET_FILE` is set, starts this program again in the same process, with the
-/// content of the file as the value of `JWT_SECRET`. The program must start again, because a process cannot safely
-/// change its own environment. Returns an error if a file cannot be read, or if a setting has both a value and a file.
+/// Re-executes this program with the secrets from files, such as `JWT_SECRET_FILE`, in its environment. `exec` is
+/// needed because a process cannot safely change its own environment. Fails if a secret's file is unreadable, or if a
+/// secret is given both directly and as a file.
 pub fn read_files() -> Result<(), String> {
     let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
     let mut command = Command::new(program);

@@ -23,12 +23,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-/// Size of the buffers of a connection in bytes. A request whose headers are much longer than a connection's buffer is
-/// refused.
+/// Size of an HTTP connection's buffers, in bytes. The sidecar refuses requests with headers much larger than
+/// `BUFFER_BYTES`.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum time between a new connection and its first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Minimum time between two attempts to close idle connections so that a new client can be served.
+/// How often the sidecar closes idle client connections while a new client waits for a free slot.
 const CLOSE_IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of open files that the sidecar needs in addition to client connections and pooled database connections.
 const OTHER_OPEN_FILES: usize = 64;
@@ -87,8 +87,7 @@ async fn serve(config: Config) -> Result<(), String> {
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
-                // Wait before accepting connections again, because too many files may be open, and some may be closed
-                // soon.
+                // Pause after a failed `accept`, because the process may be out of file descriptors for a moment.
                 sleep(Duration::from_millis(100)).await;
             }
         }
@@ -105,8 +104,7 @@ async fn serve(config: Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Accepts a connection. If there are too many connections, closes those that have no request in progress, so that idle
-/// clients cannot exclude others.
+/// Accepts a connection. At the connection limit, closes idle connections to make room for the new client.
 async fn accept(
     listener: &TcpListener,
     free: &Arc<Semaphore>,
@@ -123,8 +121,7 @@ async fn accept(
     }
 }
 
-/// Serves the requests of a connection until the client disconnects, the connection is idle for too long, or `watcher`
-/// asks for its end.
+/// Serves an HTTP connection until the client disconnects or times out, or `watcher` signals a shutdown.
 async fn handle_connection(stream: TcpStream, router: Router, client_timeout: Duration, watcher: Watcher) {
     let socket = Socket::new(stream);
     let client = socket.client();

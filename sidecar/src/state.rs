@@ -39,10 +39,9 @@ impl App {
         let metrics = Arc::new(Metrics::default());
         let connections = usize::from(config.pool_size);
         let (pushes, acks) = (usize::from(config.pushes_in_flight), usize::from(config.acks_in_flight));
-        // Slow calls that store pushes use at most a quarter of the connections, and so do slow calls that store
-        // acknowledgments.
+        // Slow pushes may use an extra quarter of the connection pool, and slow acks another quarter.
         let slow_calls = connections / 4;
-        // Leave one connection for requests that are neither pushes nor acknowledgments nor pops.
+        // Leave one database connection for requests other than pushes, acks and pops.
         let pops = connections.saturating_sub(pushes + acks + 1);
         Ok(Arc::new(App {
             pushes: Batcher::new(database.clone(), metrics.clone(), pushes, slow_calls),

@@ -5,7 +5,7 @@ use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
 use time::{OffsetDateTime, UtcOffset};
 
-/// Parses an ISO 8601 timestamp. A time without an offset is in UTC, and a date without a time means midnight.
+/// Parses an ISO 8601 timestamp. A timestamp without a time zone is in UTC, and a date alone means midnight.
 pub fn parse(text: &str) -> Option<OffsetDateTime> {
     let text = text.trim();
     OffsetDateTime::parse(text, &Rfc3339)
@@ -24,7 +24,7 @@ pub fn now() -> String {
     format(OffsetDateTime::now_utc())
 }
 
-/// Writes the timestamp of a minute. `minute` is the number of minutes since 1970.
+/// Formats a number of minutes since 1970 as a timestamp.
 pub fn format_minute(minute: u64) -> String {
     let seconds = i64::try_from(minute).unwrap_or(i64::MAX).saturating_mul(60);
     OffsetDateTime::from_unix_timestamp(seconds).map(format).unwrap_or_default()
