@@ -39,8 +39,8 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
     Status::parse(status).ok_or_else(|| unknown_status(status.unwrap_or_default()))
 }
 
-/// Returns an error if an acknowledgment has an unknown status. The SQL functions that queen's HTTP server calls accept
-/// acknowledgments with an unknown status, because the HTTP API treats an unknown status as `failed`.
+/// Returns an error if an acknowledgment has an unknown status. The SQL functions for the sidecar skip this check,
+/// because the HTTP API treats an unknown status as `failed`.
 pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
     match items.into_iter().find_map(|item| item.unknown_status.as_deref()) {
         Some(status) => Err(unknown_status(status)),

@@ -1,5 +1,4 @@
-//! SQL functions that count how many messages of a queue are pending, leased or settled, in total and for each consumer
-//! group, and that show how far the groups are behind.
+//! SQL functions that count a queue's pending, leased and settled messages, and show the lag of its groups.
 
 use crate::api::arguments;
 use crate::broker::depth::{self, Depth};

@@ -1,4 +1,4 @@
-//! Lists dead letters as JSON, for queen's HTTP server and the command `queen dlq`.
+//! Lists dead letters as JSON, for the sidecar and the command `queen dlq`.
 
 use crate::api::dlq::{FilterArguments, PageArguments, list, redaction};
 use crate::broker::dead_letter_view::{PayloadReader, VisiblePayload};
@@ -15,8 +15,7 @@ use queen_core::id;
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
-/// Maximum size of a page of dead letters, in bytes. A dead letter that is larger than the maximum size of a page gets
-/// a page of its own.
+/// Maximum size of a page of dead letters, in bytes. A dead letter above this size gets a page of its own.
 const PAGE_BYTES: usize = 16 << 20;
 
 pub fn dlq_list_json(call: &Call, (filter, page): (FilterArguments<'_>, PageArguments<'_>)) -> Result<Datum> {

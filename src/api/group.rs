@@ -1,4 +1,4 @@
-//! SQL functions that move the read position of consumer groups, and that drop, pause and resume groups.
+//! SQL functions that seek, drop, pause and resume consumer groups.
 
 use crate::api::arguments;
 use crate::broker::drop_group::{self, Remains};

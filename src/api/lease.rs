@@ -43,9 +43,8 @@ fn renew(args: &RenewLeaseArguments) -> Result<Vec<Renewed>> {
     Ok(renewed.into_iter().flatten().collect())
 }
 
-/// Returns the time at which a renewed lease ends. If the lease has messages of several partitions, it can end at a
-/// different time in each partition, and the earliest time is returned. Returns `None` if the lease had ended before
-/// the renewal.
+/// Returns the time at which a renewed lease ends. If the lease ends at different times in different partitions,
+/// returns the earliest time. Returns `None` if the lease had ended before the renewal.
 fn first_end(renewed: &[Renewed]) -> Option<i64> {
     renewed.iter().map(|one| one.expires_at).min()
 }
@@ -80,8 +79,7 @@ pub fn renew_lease_json(call: &Call, args: RenewLeaseArguments) -> Result<Datum>
     let renewed = renew(&args)?;
     let partitions = renewed.iter().map(|one| one.pid).collect::<BTreeSet<_>>().len();
     let end = first_end(&renewed).map(iso);
-    // The JSON result of `renew_lease_json` contains the end of the lease under three names, because published client
-    // libraries read different names.
+    // Return the end of the lease under three names, because published client libraries read different names.
     let response = serde_json::json!({
         "success": end.is_some(), "renewed": partitions, "newExpiresAt": end, "expiresAt": end, "lease_expires_at": end,
     });

@@ -31,7 +31,7 @@ pub(super) struct Content<'a> {
 
 /// The content of a message as it is stored.
 pub(super) struct StoredContent<'a> {
-    /// The queue whose options say what to redact, or `None` to redact nothing.
+    /// The queue whose redaction options apply, or `None` to redact nothing.
     pub queue: Option<&'a Queue>,
     pub payload: &'a [u8],
     pub is_encrypted: bool,
@@ -56,7 +56,7 @@ pub(super) struct ContentReader {
 }
 
 impl ContentReader {
-    /// `redacted` and `payload_chars` are arguments of SQL functions.
+    /// Creates a reader from the SQL arguments `redacted` and `payload_chars`.
     pub fn new(redacted: Option<bool>, payload_chars: Option<i32>) -> Result<ContentReader> {
         let max_chars = match payload_chars {
             None => usize::MAX,

@@ -1,4 +1,4 @@
-//! SQL function `due_json`: tells queen's HTTP server when each of its waiting pops may find a message.
+//! The SQL function `due_json`, which tells the sidecar when each of its long polls may find a message.
 
 use crate::broker::next_delivery;
 use crate::error::{ErrorKind, Result, error};
@@ -15,7 +15,7 @@ use queen_core::names;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// What a waiting pop names: the queue, the consumer group (or `None`), and optionally the partition.
+/// The queue, the group (or `None`) and the optional partition of a long poll.
 type Watch<'a> = Vec<Option<Cow<'a, str>>>;
 
 arguments! {
@@ -50,8 +50,7 @@ pub fn due_json(call: &Call, args: DueJsonArguments<'_>) -> Result<Datum> {
                 Some(partition) => next_delivery::of_partition(&tables, queue, &partition, group)?,
                 None => None,
             },
-            // If the queue does not exist, return the current time, so that the client pops at once, and its pop
-            // creates the queue and subscribes the group.
+            // The queue does not exist. Tell the client to pop now, because a pop creates the queue and the group.
             (None, None) => names::check_queue(queue_name).is_ok().then(clock::now),
             (None, Some(_)) => None,
         };

@@ -12,11 +12,11 @@ arguments! {
     }
 }
 
-/// Builds the payload columns for all rows that one SQL call returns, and can limit the total size of these payloads.
+/// Builds the payload columns of a SQL function's result, and can limit their total size.
 pub struct Payloads {
     /// Whether to fill the column `payload`, which has the type jsonb.
     jsonb: bool,
-    /// Number of bytes of payloads that the SQL call may still return.
+    /// Number of payload bytes that the SQL function may still return.
     bytes_left: usize,
 }
 
@@ -38,8 +38,8 @@ impl Payloads {
         Payloads { jsonb: jsonb_payload.unwrap_or(true), bytes_left: usize::MAX }
     }
 
-    /// Returns the columns `payload` and `payload_text`, which are both NULL if the payload would exceed the limit
-    /// `max_payload_bytes` of the SQL call.
+    /// Returns the columns `payload` and `payload_text`. Both columns are NULL if this payload would take the total
+    /// size above `max_payload_bytes`.
     pub fn columns<'t>(&mut self, text: &'t str) -> [Value<'t>; 2] {
         let Some(bytes_left) = self.bytes_left.checked_sub(text.len()) else { return [Value::Null; 2] };
         self.bytes_left = bytes_left;

@@ -160,7 +160,7 @@ fn search<'a>(
     )
 }
 
-/// Returns the position in the queue where a consumer group starts if this pop creates the group.
+/// Returns the start position for a consumer group that this pop creates.
 pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     if let Some(from) = from {
         if from.trim().eq_ignore_ascii_case("now") {
@@ -174,8 +174,7 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     };
     match mode.trim().to_ascii_lowercase().as_str() {
         "all" => Ok(Start::All),
-        // Accept four spellings of the subscription mode `new`, because queen also supports the clients of another
-        // broker, Queen MQ, which send all of them.
+        // Accept four spellings of the mode `new`, because Queen MQ's clients send all of them.
         "new" | "new-only" | "new_only" | "newonly" => Ok(Start::New),
         _ => {
             let mode = names::cut(mode, 64);
@@ -228,7 +227,7 @@ fn return_rows(call: &Call, batches: &[Batch], options: &RowOptions) -> Result<D
     rows.done()
 }
 
-/// Returns the messages as a JSON array, whose objects are named like the columns of type `queen.message`.
+/// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.
 pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
     let opener = Opener::new();
     let mut out = String::with_capacity(4096);
@@ -262,8 +261,8 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
     Ok(out)
 }
 
-/// Returns the messages as JSON for the sidecar (queen's HTTP server). Does not repeat values that all messages of a
-/// segment share. Copies payloads byte for byte, because parsing JSON would change numbers and the order of keys.
+/// Returns the messages as JSON for the sidecar. Does not repeat values that all messages of a segment share. Copies
+/// payloads byte for byte, because parsing JSON would change numbers and the order of keys.
 fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     let batches = &search.found;
     let opener = Opener::new();

@@ -62,8 +62,7 @@ arguments! {
     }
 }
 
-/// Returns the time at which to store a scheduled message, or `None` if the message is not scheduled, but stored when
-/// the transaction commits.
+/// Returns the time for which the message is scheduled, or `None` for an ordinary push.
 fn deliver_at(args: &PushArguments<'_>) -> Result<Option<i64>> {
     match (args.delay, args.deliver_at) {
         (None, None) if args.timer_key.is_some() => {
@@ -90,8 +89,8 @@ fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
     Ok(Some(until))
 }
 
-/// Sends a NOTICE, once in a session, if the library is not preloaded, because no background worker then appends scheduled
-/// messages to their queues.
+/// Sends a NOTICE if the library is not preloaded, because no background worker then delivers scheduled messages. Each
+/// session gets the NOTICE only once.
 fn report_missing_workers() {
     thread_local! {
         static IS_REPORTED: Cell<bool> = const { Cell::new(false) };

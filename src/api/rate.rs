@@ -1,4 +1,4 @@
-//! SQL function that counts the messages that a queue has received in each hour, or in other intervals (time buckets).
+//! SQL function that counts the messages pushed to a queue per time bucket, for example per hour.
 
 use crate::api::arguments;
 use crate::broker::rate::count_between;
@@ -13,7 +13,7 @@ use pgrx::pg_sys::Datum;
 /// Maximum number of time buckets that `queen.rate` returns, so that a mistyped argument cannot fill the disk with
 /// rows.
 const MAX_BUCKETS: usize = 100_000;
-/// Shortest bucket in microseconds.
+/// Minimum length of a time bucket, in microseconds.
 const MIN_BUCKET: i64 = 1_000_000;
 
 arguments! {

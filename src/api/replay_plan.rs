@@ -1,5 +1,4 @@
-//! SQL functions that approve, run and change replay plans. A replay plan pushes selected dead letters to a queue
-//! again.
+//! SQL functions that approve, run and change replay plans.
 
 use crate::api::arguments;
 use crate::broker::replay_plan::{run_due_plan, take_step};

@@ -1,5 +1,5 @@
-//! SQL functions that search for stored messages, and return the partition ids and offsets with which
-//! `queen.messages_at` reads the messages.
+//! SQL functions that search for stored messages. A search returns partition ids and offsets, which the client passes
+//! to `queen.messages_at`.
 
 use crate::api::arguments;
 use crate::api::messages::{ContentReader, parse_status, place};
@@ -55,8 +55,7 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         from: args.from.map_or(i64::MIN, |time| time.0),
         to: args.to.map_or(i64::MAX, |time| time.0),
         after: place(args.after)?,
-        // Do not filter by status here, because `newest_first` would then call the closure below only for messages with
-        // the wanted status. The closure must be called for every message, to end the search at `deadline`.
+        // The closure below filters by status itself, because it must run for every message to notice the deadline.
         status: None,
         max_rows: if max_rows == 0 { 0 } else { usize::MAX },
         skip: 0,
@@ -67,7 +66,7 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
     browse::newest_first(&Tables::default(), settings::tenant()?, &filter, |message| {
         searched += 1;
         last_time = Some(message.segment.created_at);
-        // Search only what the caller may see, because the search would otherwise reveal the hidden values.
+        // Search the payload after redaction, because matches would otherwise reveal hidden values.
         let content = reader.read(message);
         let has_status = status.is_none_or(|status| status == message.status);
         if has_status && !content.is_encrypted && condition.matches(&content.payload) {

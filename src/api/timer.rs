@@ -1,5 +1,5 @@
-//! SQL functions that read, schedule and cancel messages (timers), and append due messages to their queues.
-//! `queen.push` schedules a message if the call has a `delay` or `deliver_at`.
+//! SQL functions that read, create and cancel scheduled messages, and append them to their queues when they are due.
+//! `queen.push` also schedules a message if it gets the argument `delay` or `deliver_at`.
 
 use crate::api::arguments;
 use crate::api::messages::{ContentReader, StoredContent};
@@ -45,7 +45,7 @@ pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
     let Some(timer) = tables::timer::find(tenant, args.queue, args.timer_key) else {
         return Ok(call.null());
     };
-    // If the queue does not exist yet, no option says what to redact in the message.
+    // If the queue does not exist yet, it has no redaction options, so the message is not redacted.
     let queue = tables::queue::find(&Tables::default(), tenant, &timer.queue)?;
     let content = ContentReader::new(args.redacted, None)?.read_content(&StoredContent {
         queue: queue.as_ref(),

@@ -1,4 +1,4 @@
-//! SQL functions that write, read and delete traces, which are notes of consumers about messages.
+//! SQL functions that write, read and delete traces.
 
 use crate::api::arguments;
 use crate::broker::message::new_message_ids;

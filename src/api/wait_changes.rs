@@ -57,8 +57,8 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
     Ok(respond(call, &position, queues.as_deref()))
 }
 
-/// Returns the changed queues, and the position in the change log from which the client's next call reads. If `queues`
-/// is `None`, any queue may have changed.
+/// Returns the changed queues, and the position at which the client continues to read the change log. If `queues` is
+/// `None`, any queue may have changed.
 fn respond(call: &Call, position: &Position, queues: Option<&str>) -> Datum {
     let changes = match queues {
         Some(queues) => format!("\"queues\":[{queues}]"),
