@@ -1,5 +1,4 @@
-//! Applies several acknowledgments, which can belong to several partitions. A cursor is the row that stores a consumer
-//! group's position and lease in a partition.
+//! Applies several acknowledgments, which can belong to several partitions.
 
 use crate::broker::lease;
 use crate::broker::settle::{self, Ack, Reached};
@@ -22,9 +21,8 @@ struct Batch<'a> {
     group: &'a str,
     items: &'a [AckItem],
     results: Vec<Acknowledged>,
-    /// Maps a partition key, a partition id and a lease id to the indexes of the valid acknowledgments in `items`. The
-    /// map is sorted, so that all transactions lock cursors (the positions of consumer groups in partitions) in the
-    /// same order.
+    /// The indexes in `items` of the valid acknowledgments, grouped by `pid`, partition id and lease id. The map is
+    /// sorted, so that all transactions lock cursors in the same order.
     by_cursor: BTreeMap<(i64, u128, Option<u128>), Vec<usize>>,
 }
 
@@ -43,8 +41,8 @@ impl<'a> Batch<'a> {
         batch
     }
 
-    /// Applies the acknowledgments of this request. `unavailable` contains the partitions in which the consumer group's
-    /// cursor could not be locked, and the error text for acknowledgments in these partitions.
+    /// Applies the acknowledgments of this request. If a cursor is listed in `unavailable`, its acknowledgments fail
+    /// with the listed error text.
     fn settle(
         mut self,
         tables: &Tables,
@@ -75,8 +73,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Returns the partition key, the partition id and the lease id of an acknowledgment, or an error text for the client
-/// if one of them is missing or invalid.
+/// Returns the `pid`, partition id and lease id of an acknowledgment, or an error text if the acknowledgment is
+/// invalid.
 fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(i64, u128, Option<u128>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;
     let partition_id = parse_uuid(partition_id).ok_or("partitionId is not a UUID")?;
@@ -93,13 +91,13 @@ fn parse_uuid(text: &str) -> Option<u128> {
 }
 
 /// Applies acknowledgments for one consumer group. Concurrent calls of this function cannot deadlock, because all of
-/// them lock cursors (the group's positions in partitions) in the same order.
+/// them lock cursors in the same order.
 pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     Batch::new(tables, group, items).settle(tables, tenant, &UnavailableCursors::new())
 }
 
-/// Applies acknowledgments of a request that names no consumer group. Uses the consumer group that has the first valid
-/// lease in the request, or `__QUEUE_MODE__` (the group of consumers that name no group) if no lease is valid.
+/// Applies acknowledgments of a request that names no consumer group. Uses the group that holds the first valid lease
+/// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
 pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     let group = items.iter().find_map(|item| {
         let partition_id = parse_uuid(item.partition_id.as_deref()?)?;
@@ -114,16 +112,13 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -
     Ok(results)
 }
 
-/// Maps the name of a consumer group and a partition key to an error text, if the group's cursor in this partition
-/// could not be locked.
+/// An error text for each cursor that could not be locked, by group name and `pid`.
 type UnavailableCursors<'a> = BTreeMap<(&'a str, i64), &'static str>;
 
 /// Applies the acknowledgments of several requests, one request after the other.
 ///
-/// To prevent deadlocks, locks all cursors in the order of group name and partition key before changing the first
-/// cursor. If a group has no cursor (position) in a partition when `settle_requests` tries to lock it, the group's
-/// acknowledgments for this partition fail, because locking a cursor that another transaction creates later could cause
-/// a deadlock.
+/// To avoid deadlocks, first locks all cursors, in the order of group name and `pid`. If a cursor does not exist yet,
+/// its acknowledgments fail, because locking it later would break the lock order.
 pub fn settle_requests(tables: &Tables, tenant: u128, requests: &[AckRequest]) -> Result<Vec<Vec<Acknowledged>>> {
     let numbered = |n: usize| {
         move |mut e: Error| {

@@ -25,13 +25,13 @@ use std::collections::hash_map::Entry;
 use std::rc::Rc;
 
 thread_local! {
-    /// For each partition whose queue has no deduplication window: the offset of the first message that the running
-    /// transaction has appended to it.
+    /// The first offset that this transaction has appended to each partition, for queues without a deduplication
+    /// window.
     static FIRST_OFFSETS: RefCell<HashMap<i64, i64>> = RefCell::default();
 }
 
-/// Returns the offset of the first message that this transaction has appended to the partition. If the transaction has
-/// not appended to the partition yet, stores `offset` for the next call and returns `None`.
+/// Returns the offset of the first message that this transaction has appended to the partition. On the first call for a
+/// partition, remembers `offset` and returns `None`.
 fn first_offset(pid: i64, offset: i64) -> Option<i64> {
     FIRST_OFFSETS.with_borrow_mut(|first| match first.entry(pid) {
         Entry::Occupied(first) => Some(*first.get()),
@@ -42,8 +42,7 @@ fn first_offset(pid: i64, offset: i64) -> Option<i64> {
     })
 }
 
-/// Forgets the offsets of the first messages that this transaction has appended, because the transaction has ended or
-/// was rolled back to a savepoint.
+/// Clears [`FIRST_OFFSETS`] when the transaction ends or rolls back to a savepoint.
 pub fn forget_first_offsets() {
     FIRST_OFFSETS.with_borrow_mut(|first| {
         if !first.is_empty() {
@@ -56,7 +55,7 @@ pub fn forget_first_offsets() {
 /// append writes several segments.
 pub const SEGMENT_BYTES: usize = 32 << 20;
 
-/// Maximum number of attempts to append messages, if other transactions drop the queue each time.
+/// Maximum number of attempts to append to a queue that other transactions keep dropping.
 const ATTEMPTS: usize = 5;
 
 /// Appends the messages of `pushes`, and returns a result for each message, in order. Locks the partitions of the
@@ -94,14 +93,14 @@ pub fn append(tables: &Tables, pushes: &[Push<'_>], phase: TransactionPhase) -> 
 /// A queue to which a call of [`append`] adds messages.
 struct Target<'o> {
     queue: Rc<Queue>,
-    /// The value of [`queue_generation`] just before the queue's options were read. If [`queue_generation`] no longer
-    /// returns `generation`, the copy of the queue's options in the field `queue` may be outdated.
+    /// The value of [`queue_generation`] just before the queue's options were read. If [`queue_generation`] has
+    /// changed, the options in `queue` may be outdated.
     generation: u64,
-    /// The partitions that get messages, in order of their names, each with the indexes of its messages in `pushes`.
+    /// The target partitions, sorted by name, each with the indexes of its messages in `pushes`.
     partitions: Vec<(&'o [usize], Rc<Partition>)>,
 }
 
-/// Whether a call appends messages to more than one queue.
+/// Whether [`append`] writes to more than one queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OtherQueues {
     None,
@@ -109,10 +108,9 @@ enum OtherQueues {
 }
 
 impl<'o> Target<'o> {
-    /// Finds the queue and the partitions for the elements of `pushes` whose indexes are in `order`, and creates the
-    /// queue and the partitions if they do not exist. All pushes whose indexes are in `order` go to the same queue. If
-    /// other pushes of the call go to other queues, also prevents other transactions from dropping this queue, because
-    /// [`append`] could cause a deadlock if it had to create the queue again after locking partitions of other queues.
+    /// Finds or creates a queue and the partitions that its pushes name. `order` contains the indexes in `pushes` of
+    /// this queue's messages. With [`OtherQueues::Some`], also protects the queue from being dropped. Recreating a
+    /// dropped queue could deadlock once [`append`] has locked partitions of other queues.
     fn find(tables: &Tables, pushes: &[Push<'_>], order: &'o [usize], others: OtherQueues) -> Result<Target<'o>> {
         for _ in 0..ATTEMPTS {
             let first = &pushes[order[0]];
@@ -162,9 +160,8 @@ fn append_to_queue(
         let mut held = partition::try_lock_for_append(tables, &partition);
         if held == Lock::Busy {
             held = match pushes {
-                // Another session has locked this partition. If this transaction pushes only one message and is
-                // committing, the next session that locks the partition can store the message together with its own
-                // messages.
+                // Another session has locked this partition. Try a shared append if this transaction is committing and
+                // pushes only one message.
                 [only] if phase == TransactionPhase::Committing && sealer.is_none() => {
                     match share_append(tables, &partition, only) {
                         SharedAppend::Stored(pushed) => {
@@ -183,9 +180,9 @@ fn append_to_queue(
                 return Ok(false);
             }
             // Automatic maintenance has dropped this partition, because the partition was empty. The queue itself
-            // cannot have been dropped, because this transaction has locked another partition of the queue. If another
-            // transaction is creating the dropped partition again, and that transaction waits for a partition that this
-            // transaction has locked, PostgreSQL reports a deadlock (SQLSTATE 40P01).
+            // cannot have been dropped, because this transaction has locked another partition of the queue. Recreating
+            // the partition can deadlock (SQLSTATE 40P01) with another transaction that also recreates it and then
+            // waits for one of this transaction's locks.
             partition = Rc::new(partition::find_or_create(tables, queue.qid, &partition.name));
             held = partition::try_lock_for_append(tables, &partition);
             if held == Lock::Busy {
@@ -211,9 +208,8 @@ fn append_to_queue(
             appended.push((partition, written));
         }
     }
-    // Write delivery hints (rows that say where consumer groups may find messages). Read the list of consumer groups
-    // after writing the last message, so that a group that is created at the same time either gets a delivery hint
-    // here, or finds the messages itself.
+    // Write delivery hints. Read the groups only after writing all messages, so that a concurrently created group
+    // either gets a delivery hint or finds the messages itself.
     if !appended.is_empty() {
         for group in subscription::for_hints(tables, queue.qid).iter().filter(|g| g.registered) {
             for (partition, written) in &appended {
@@ -237,8 +233,8 @@ enum SharedAppend {
     NotStored(Lock),
 }
 
-/// Lets the next session that appends to the partition also store this message (see [`append_offers`]), or locks the
-/// partition if no other session can store the message.
+/// Tries to let another session store this message in a shared append (see [`append_offers`]). Locks the partition if
+/// no other session stores the message.
 fn share_append(tables: &Tables, partition: &Partition, push: &Push<'_>) -> SharedAppend {
     let plain =
         push.transaction_id.is_none() && push.trace_id.is_none() && push.headers.is_none() && push.producer.is_none();
@@ -257,9 +253,8 @@ fn share_append(tables: &Tables, partition: &Partition, push: &Push<'_>) -> Shar
     }
 }
 
-/// Two lists. The first list contains the indexes of the pushes to store. The second list is for pushes that repeat the
-/// transaction id of an earlier push in the same call: it contains pairs with the index of the repeating push and the
-/// index of the earlier one.
+/// The indexes of the pushes to store, and the duplicates within the same batch of pushes. Each duplicate is a pair of
+/// indexes: the repeated push and the original push.
 type Deduplicated = (Vec<usize>, Vec<(usize, usize)>);
 
 /// Appends messages to one partition that this transaction has locked.
@@ -275,9 +270,9 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Appends the messages of `pushes` whose indexes are in `of_partition`, except duplicates. Also appends the
-    /// messages of other sessions that wait to append to this partition (see [`append_offers`]). Returns `None` if all
-    /// messages are duplicates.
+    /// Appends the messages of `pushes` whose indexes are in `of_partition`, except duplicates. May also append
+    /// messages of other sessions, in a shared append (see [`append_offers`]). Returns `None` if all messages are
+    /// duplicates.
     fn append(&self, of_partition: &[usize], results: &mut [Option<Pushed>]) -> Result<Option<Appended>> {
         let before = segment::tail(self.tables, self.partition.pid, Visibility::CommittedNow);
         let created_at = clock::now().max(before.written_at.map_or(i64::MIN, |at| at + 1));
@@ -340,7 +335,7 @@ impl Writer<'_> {
         Ok((fresh, repetitions))
     }
 
-    /// Writes the messages as segments. Returns the offset of the last message that it has written.
+    /// Writes the messages as segments. Returns the offset of the last written message.
     fn write(
         &self,
         fresh: &[usize],
@@ -377,12 +372,12 @@ impl Writer<'_> {
                 by_broker: push.by_broker,
             });
         }
-        // While this transaction stores pushes of other sessions, the clients of these pushes cannot cancel them, so this
-        // transaction must not wait for the lock of another partition.
+        // Clients cannot cancel their pushes during a shared append, so start one only if no other partition remains to
+        // be locked.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Open all tables before this transaction takes over pushes of other sessions, because clients could not
-            // cancel these pushes while this transaction waits for the lock of a table.
+            // Lock all tables before the shared append starts, because the other sessions cannot cancel their pushes
+            // once it has started.
             tables.open_all();
             append_offers::take(partition.pid)
         } else {

@@ -27,9 +27,9 @@ pub struct StoredMessage<'a> {
 }
 
 impl StoredMessage<'_> {
-    /// Returns the text that a client must send to get the messages after this one in a list.
+    /// Returns the pagination token with which a client lists the messages after this one.
     pub fn page_cursor(&self) -> String {
-        // Write each number with leading zeros, so that page cursors sort like their messages.
+        // Pad the numbers with zeros, so that pagination tokens sort in the same order as their messages.
         format!("{:016x}-{:016x}-{:016x}", self.segment.created_at, self.partition.pid, self.offset)
     }
 }
@@ -55,7 +55,7 @@ impl Source<'_> {
     }
 }
 
-/// The place of a message in a list that [`newest_first`] has sorted: by time, then by partition key and offset.
+/// The key by which [`newest_first`] sorts messages: time, `pid` and offset.
 #[derive(Clone, Copy)]
 pub struct Place {
     pub created_at: i64,
@@ -79,9 +79,9 @@ pub struct MessageFilter<'a> {
     pub partition_ids: Option<HashSet<u128>>,
     /// Selects only messages stored at or after this time.
     pub from: i64,
-    /// Selects only messages stored before this time. `i64::MAX` selects all messages.
+    /// Selects only messages stored before this time. If `to` is `i64::MAX`, the time range has no end.
     pub to: i64,
-    /// Selects only messages that come after this place in the list.
+    /// Selects only messages that are listed after the message with this sort key.
     pub after: Option<Place>,
     pub status: Option<MessageStatus>,
     pub skip: usize,
@@ -97,8 +97,8 @@ pub fn newest_first(
     mut visit: impl FnMut(&StoredMessage<'_>) -> ControlFlow<()>,
 ) -> Result<()> {
     let mut readers = readers(tables, tenant, filter)?;
-    // A heap of the partitions that still have messages to list. At the top of the heap is the partition with the
-    // newest message that is not listed yet.
+    // A heap of the partitions that still have messages to list. The partition with the newest unlisted message is at
+    // the top of the heap.
     let mut next: BinaryHeap<(i64, i64, usize)> =
         readers.iter().enumerate().map(|(n, reader)| (reader.segment.created_at, reader.partition.pid, n)).collect();
     let (mut skipped, mut visited) = (0, 0);
@@ -129,7 +129,7 @@ pub fn newest_first(
             skipped += skip;
             offsets.truncate(filter.max_rows - visited);
         }
-        // Skip a segment (row with several messages) that retention has deleted since the search found it.
+        // Skip the segment if retention has deleted it in the meantime.
         if !offsets.is_empty()
             && let Some(segment) = segment::holding(tables, reader.partition.pid, reader.segment.base)
         {
@@ -222,10 +222,9 @@ fn readers<'t>(tables: &'t Tables, tenant: u128, filter: &MessageFilter<'_>) -> 
     Ok(readers)
 }
 
-/// Returns a partition's newest segment (row with several messages) in the time range of the filter.
+/// Returns a partition's newest segment in the time range of the filter.
 fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'_>) -> Option<segment::Head> {
-    // All messages of a segment have the same time, so the segment that contains the last message of the previous page
-    // may also contain messages for this page.
+    // The previous page of results may have ended inside a segment, so include that segment's time in the range.
     let to =
         filter.after.map_or(i64::MAX, |after| after.created_at.saturating_add(i64::from(partition.pid <= after.pid)));
     let to = filter.to.min(to);

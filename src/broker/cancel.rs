@@ -14,10 +14,11 @@ use crate::tables::{cursor, dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
 
-/// Time by which a scheduled message can be late, for example because its encryption key is missing, in microseconds.
+/// Maximum time by which [`cancel`] expects a scheduled message to be overdue, in microseconds. A message can be
+/// overdue because its encryption key is missing, for example.
 const MAX_POSTPONED: i64 = 365 * 86_400_000_000;
 
-/// What a call of [`cancel`] has found.
+/// The outcome of [`cancel`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CancelResult {
     /// No consumer of the group was processing the message, and none will process it.
@@ -42,11 +43,11 @@ impl CancelResult {
     }
 }
 
-/// Settles a message for a consumer group, whether or not a consumer is processing it. Deletes a scheduled message.
+/// Settles a message for a consumer group, whether or not a consumer is processing it. If the message is still
+/// scheduled, deletes its timer.
 ///
 /// # Errors
-/// Returns `InvalidArgument` if the partition of the message is ordered, because a group cannot settle a message there
-/// before it has settled all earlier ones.
+/// Returns `InvalidArgument` for an ordered partition, because its messages can only be settled in order.
 pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     let mut result = CancelResult::Unknown;
     if timer::delete_message(tenant, queue, message_id, 0) {
@@ -68,8 +69,8 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
     Ok(result)
 }
 
-/// Returns the consumer group. Creates the group of consumers that name no group, so that a message can be cancelled
-/// before the first consumer starts.
+/// Returns the consumer group. Creates the default group `__QUEUE_MODE__` if necessary, so that a message can be
+/// cancelled before the first consumer starts.
 fn find_group(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
     let find = || subscription::find(tables, queue.qid, name);
     find().or_else(|| {
@@ -117,14 +118,14 @@ fn settle(
             .with_hint("Set the queue's option parallel to \"all\", if its messages need no order."));
     }
     if settle_unreceived(tables, queue, partition, group, offset)? {
-        // Wake waiting consumers after the commit, because only then they can get the messages that come before the
-        // cancelled message in the partition.
+        // Wake waiting consumers, because the messages before the cancelled one are unavailable until this transaction
+        // commits.
         transaction::wake_consumers(queue.qid);
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // `read` returns `None` if the partition was ordered until now, and another transaction has locked the group's
-        // row in the table `cursor`.
+        // `read` returns `None` if the partition has just become parallel, and another transaction still locks the
+        // group's old cursor.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
             return Ok(CancelResult::InOpenTransaction);
         };
@@ -135,8 +136,7 @@ fn settle(
         }
         let is_leased = delivery.is_leased(clock::now());
         if settle::parallel::complete_one(tables, delivery, offset) {
-            // A consumer may be waiting because the group has reached its limit of messages that it processes at the
-            // same time.
+            // A consumer may be waiting because the group had reached its concurrency limit.
             transaction::wake_consumers(queue.qid);
             return Ok(if is_leased { CancelResult::Running } else { CancelResult::Cancelled });
         }

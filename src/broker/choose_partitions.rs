@@ -22,25 +22,23 @@ use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subs
 use queen_core::options::{Interface, Parallel};
 use std::collections::HashMap;
 
-/// Number of partitions that one query of a sweep (a check of all partitions) reads.
+/// Number of partitions that a sweep reads per query.
 const SWEEP_PAGE: usize = 256;
-/// Maximum number of partitions in which a pop counts the messages that a new group skips, to tell the client in a
-/// NOTICE.
+/// Maximum number of partitions that a pop reads to report how many messages a new group skips.
 const MAX_COUNTED_PARTITIONS: usize = 1000;
 
-/// What a pop has done in a partition that it has found with a delivery hint (a row that tells pops where messages
-/// are).
+/// The outcome of following a delivery hint to a partition.
 enum Handled {
-    /// The pop has leased the partition, or has postponed the delivery hint that led the pop there. If the pop finds a
-    /// second delivery hint for this partition, it deletes the second one, because the group needs only one.
+    /// The pop has leased the partition or postponed its delivery hint. The pop deletes any further delivery hint for
+    /// this partition, because one is enough.
     HasHint,
-    /// The pop has delivered messages without leasing the whole partition. If the partition has a second delivery hint,
-    /// the pop must keep it, because it may be for later messages.
+    /// The pop has delivered messages without leasing the whole partition. The pop keeps any further delivery hint for
+    /// this partition, because that hint may be for later messages.
     Delivered,
 }
 
-/// Subscribes a consumer group to a queue, beginning with the oldest message. `group` has the queue's key, a space and the
-/// group's name. Does nothing if the queue does not exist, or if another transaction is subscribing the group.
+/// Subscribes a consumer group to a queue, beginning with the oldest message. The argument `group` has the form
+/// `<qid> <group name>`. Does nothing if the queue does not exist, or if another transaction is subscribing the group.
 pub fn subscribe(group: &str) {
     let tables = Tables::default();
     let Some((qid, name)) = group.split_once(' ') else { return };
@@ -53,7 +51,7 @@ pub fn subscribe(group: &str) {
 }
 
 /// If `e` reports a damaged or unsupported segment, logs a warning, so that the pop can continue with other partitions.
-/// Returns every other error.
+/// Passes errors of other kinds on to the caller.
 fn skip_damaged(queue: &Queue, partition: &Partition, e: Error) -> Result<()> {
     if !matches!(e.kind, ErrorKind::CorruptSegment | ErrorKind::UnsupportedSegment) {
         return Err(e);
@@ -68,27 +66,25 @@ pub struct Search<'a> {
     pub(super) tables: &'a Tables,
     request: ClaimRequest,
     pub(super) group: &'a str,
-    /// The position in the queue where the consumer group starts if this pop creates it.
+    /// The start position of the consumer group, if this pop creates the group.
     start: Start,
     /// Number of partitions from which the pop may still claim messages.
     partitions: usize,
-    /// Whether the client asks for conflation (only the newest message of each partition).
+    /// Whether the client asks for conflation.
     conflation: Option<bool>,
     pub found: Vec<Batch>,
-    /// Whether the consumer group gets only the newest message of each partition, or `None` if the pop has not found
-    /// the group yet.
+    /// Whether the group uses conflation, or `None` if the pop has not found the group yet.
     pub conflating: Option<bool>,
-    /// Whether the client has asked for only the newest message of each partition, but the group gets all messages, or
-    /// the reverse.
+    /// Whether the client's argument `conflation` contradicts the group's setting.
     pub conflict: bool,
     /// Whether this pop has created the queue.
     pub has_created_queue: bool,
 }
 
 impl<'a> Search<'a> {
-    /// Creates a pop that claims messages from at most `max_partitions` partitions. 0 or a negative number means no
-    /// limit. Returns `InvalidArgument` if the client asks for conflation without naming a group, or together with
-    /// `auto_ack`.
+    /// Creates a pop that claims messages from at most `max_partitions` partitions. There is no limit if
+    /// `max_partitions` is 0 or negative. Returns `InvalidArgument` if the client asks for conflation without naming a
+    /// group, or together with `auto_ack`.
     pub fn new(
         tables: &'a Tables,
         group: &'a str,
@@ -130,8 +126,8 @@ impl Search<'_> {
         request.messages <= 0 || request.bytes == 0 || request.is_full.get() || self.partitions == 0
     }
 
-    /// Returns whether the group gets only the newest message of each partition. For a group that does not exist yet,
-    /// returns whether the client asks for only the newest message of each partition.
+    /// Returns whether the group uses conflation. If the group does not exist yet, returns whether the client asks for
+    /// conflation.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
@@ -149,8 +145,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Calls `pop`, and limits its number of messages, so that the group does not process more messages at the same
-    /// time than the queue's option `concurrency` allows.
+    /// Calls `pop` with a batch size that keeps the group within the queue's `concurrency` limit.
     fn within_limit(
         &mut self,
         queue: &Queue,
@@ -158,9 +153,8 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The queue's option `concurrency` limits how many messages a group processes at the same time in partitions
-        // that several of its consumers share. The consumers of a group with conflation (a group that gets only the
-        // newest message of each partition) share no partitions.
+        // The concurrency limit applies only to parallel partitions, and a group with conflation treats all partitions
+        // as ordered.
         if limit == 0 || group.conflation {
             return pop(self);
         }
@@ -236,11 +230,10 @@ impl Search<'_> {
         })
     }
 
-    /// Creates the group if the client has named a partition that does not exist yet. If the group's next pop created
-    /// the group, the group would skip the messages that are stored before that pop.
+    /// Creates the group if the client has named a partition that does not exist yet. If only a later pop created the
+    /// group, the group would miss the messages pushed in between.
     fn subscribe_before_creation(&self, queue: &Queue) {
-        // Only a group that starts with new messages must be created now, because its start position depends on the
-        // time of the pop.
+        // Create the group now only for `Start::New`, because no other start position depends on the time of the pop.
         if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
             return;
         }
@@ -251,9 +244,9 @@ impl Search<'_> {
         }
     }
 
-    /// Pops from any partition of a queue. Creates the queue and the group if they do not exist. Returns no messages
-    /// while another transaction is creating the queue or the group, because that transaction may run long, and wakes
-    /// waiting pops when it commits.
+    /// Pops from any partition of a queue. Creates the queue and the group if they do not exist. If another transaction
+    /// is creating the queue or the group, returns no messages instead of waiting for a possibly long time. The
+    /// creating transaction wakes waiting pops when it commits.
     pub fn any(&mut self, tenant: u128, queue_name: &str, interface: Interface) -> Result<()> {
         let queue = match queue::find(self.tables, tenant, queue_name)? {
             Some(queue) => queue,
@@ -288,9 +281,8 @@ impl Search<'_> {
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
             hints += 1;
-            // Skip partitions in which the group already processes as many messages as the queue allows. [`claim`] also
-            // checks how many messages the group processes, but with a separate query for each partition. If this pop
-            // reads more than one partition, a single query for all partitions is faster.
+            // Skip partitions in which the group has reached its concurrency limit. [`claim`] also checks the
+            // concurrency limit, but needs a query for each partition, which is slower.
             if limit > 0 && hints > 1 {
                 let at_work = at_work.get_or_insert_with(|| delivery::at_work(tables, group.gid));
                 if at_work.free(limit, Some(hint.pid)) <= 0 {
@@ -306,8 +298,8 @@ impl Search<'_> {
                     }
                 }
                 None => match handled.get(&hint.pid) {
-                    // Delete the partition's second delivery hint, because this pop has already leased the partition,
-                    // or has postponed the first delivery hint.
+                    // Delete this extra delivery hint, because the pop has already leased the partition or postponed
+                    // its first hint.
                     Some(Handled::HasHint) => delivery_hints::remove_followed(tables, hint),
                     Some(Handled::Delivered) => {}
                     None => {
@@ -321,9 +313,8 @@ impl Search<'_> {
         })
     }
 
-    /// Claims messages of a partition although another transaction is inserting or deleting the delivery hint that
-    /// leads pops to the partition. Claims no messages if only one consumer of the group at a time can use the
-    /// partition. Returns whether this pop has claimed messages.
+    /// Claims messages of a parallel partition while another transaction is inserting or deleting its delivery hint.
+    /// Does nothing for an ordered partition. Returns whether this pop has claimed messages.
     fn claim_beside_other(&mut self, queue: &Queue, group: &Subscription, hint: &Hint) -> Result<bool> {
         if queue.options.parallel == Parallel::None {
             return Ok(false);
@@ -341,9 +332,9 @@ impl Search<'_> {
     }
 
     /// Claims messages of the partition that a delivery hint names. Returns `None` if the pop has neither claimed
-    /// messages nor postponed the delivery hint. If `follow_hint` returns `None`, and another delivery hint names the
-    /// same partition, the pop reads the partition again. `skipped` counts the leased partitions that the pop has
-    /// skipped without postponing the delivery hints that lead pops there.
+    /// messages nor postponed the delivery hint. After a result of `None`, the pop may read the same partition again
+    /// through another delivery hint. `skipped` counts the leased partitions that the pop has skipped without
+    /// postponing their delivery hints.
     fn follow_hint(
         &mut self,
         queue: &Queue,
@@ -353,7 +344,7 @@ impl Search<'_> {
     ) -> Result<Option<Handled>> {
         let hint = &due.hint;
         let Some(partition) = partition::by_pid(self.tables, hint.pid) else {
-            // If another transaction is still creating the partition, keep the delivery hint that leads pops there.
+            // Keep the delivery hint if another transaction is still creating the partition.
             if !partition::is_known(self.tables, hint.pid) {
                 delivery_hints::remove_followed(self.tables, hint);
             }
@@ -366,8 +357,8 @@ impl Search<'_> {
                 Ok(None)
             }
             Ok(Claim::Empty(committed)) => {
-                // If the partition has uncommitted messages, keep the delivery hint, because the transaction that has
-                // appended the messages may have written none.
+                // Keep the delivery hint if the partition has uncommitted messages, because their producer may rely on
+                // this hint.
                 if !self.has_uncommitted_messages(&partition, committed) {
                     delivery_hints::remove_followed(self.tables, hint);
                 }
@@ -399,8 +390,8 @@ impl Search<'_> {
         }
     }
 
-    /// Checks the partitions with keys above `after` one by one, and claims messages until the pop has enough. If the
-    /// pop has enough messages before it has checked all partitions, makes the next pop check the rest.
+    /// Checks the partitions whose `pid` is above `after` one by one, and claims messages until the pop has enough. If
+    /// the pop is full before the sweep ends, leaves the remaining partitions to the next pop.
     fn sweep(&mut self, queue: &Queue, group: &Subscription, hint: &Hint, mut after: i64) -> Result<()> {
         if !delivery_hints::take_sweep(self.tables, hint) {
             return Ok(());
@@ -455,9 +446,8 @@ impl Search<'_> {
         segment::tail(self.tables, partition.pid, Visibility::IncludingUncommitted).offset > committed
     }
 
-    /// Checks partitions like [`Search::sweep`]. Called if another transaction is already running [`Search::sweep`] for
-    /// the same partitions. Writes no delivery hints for messages that this pop does not claim, because the transaction
-    /// that runs [`Search::sweep`] writes these delivery hints.
+    /// Sweeps partitions that another transaction is already sweeping with [`Search::sweep`]. Writes no delivery hints
+    /// for unclaimed messages, because the sweep that started first writes them.
     fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
@@ -473,9 +463,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the consumer group of this pop. Registers the group for pops that name no partition, if it is not
-    /// registered yet. Creates the group if it does not exist. Returns `None` while another transaction is creating or
-    /// registering the group.
+    /// Returns the consumer group of this pop. Creates and registers the group if necessary. Returns `None` while
+    /// another transaction is creating or registering the group.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -516,12 +505,11 @@ impl Search<'_> {
         })
     }
 
-    /// Lets a background worker subscribe the group, and returns the group. If this transaction subscribed the group,
-    /// the group's other consumers would get no messages until the client ends the transaction, which can take long.
+    /// Lets a background worker subscribe the group, and returns the group. Subscribing in the client's transaction
+    /// would keep messages from the group's other consumers until the client commits, which can take long.
     ///
     /// Returns `None` if this transaction must subscribe the group itself, for example because no background worker is
-    /// available. Also returns `None` if the client has started no transaction block, because this transaction then
-    /// ends soon.
+    /// available. Also returns `None` outside a transaction block, because the transaction then commits soon anyway.
     fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
         if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
             return None;
@@ -530,10 +518,9 @@ impl Search<'_> {
         subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered)
     }
 
-    /// Sends a NOTICE with the number of messages that a new group with the start `new` skips. Returns the partitions
-    /// whose last message has a time in the future, and the offset of this message. If a message has a time in the
-    /// future, the computer's clock was set back, so the group's start time does not show which messages of the
-    /// partition to skip.
+    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the `pid`
+    /// and last offset of each partition whose last message is dated in the future. Messages are dated in the future
+    /// after the clock was set back, so the group must skip them by offset instead of by time.
     fn skipped(&self, queue: &Queue, partitions: &[Partition]) -> Vec<(i64, i64)> {
         let (mut skipped, mut ahead) = (0, Vec::new());
         if self.start != Start::New {
@@ -550,7 +537,7 @@ impl Search<'_> {
             skipped += count(partition, &mut ahead);
         }
         let mut page = partitions.to_vec();
-        // If the last message of a partition has a time in the future, check the times in all other partitions, too.
+        // If any message is dated in the future, the clock was set back, so check the remaining partitions, too.
         while let Some(last) = page.last().filter(|_| page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty()) {
             page = partition::after(self.tables, queue.qid, last.pid, MAX_COUNTED_PARTITIONS);
             for partition in &page {
@@ -585,8 +572,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the error for a pop that asks for both conflation and `auto_ack`. Conflation is not allowed with `auto_ack`,
-/// because a consumer that fails would lose the newest message, which also stands for all older ones.
+/// Returns the error for a pop that asks for both conflation and `auto_ack`. With both conflation and `auto_ack`, a
+/// failing consumer would lose the newest message, which has replaced all older ones.
 fn conflation_and_auto_ack() -> Error {
     error(ErrorKind::InvalidArgument, "conflation cannot be combined with auto_ack")
 }

@@ -42,13 +42,11 @@ pub fn configure(
     Ok(options)
 }
 
-/// Wakes waiting consumers, and writes delivery hints (rows that say where consumer groups may find messages), because
-/// the new options may make messages available earlier.
+/// Wakes waiting consumers, and writes delivery hints, because the new options may make messages available earlier.
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
-    // If the new options let several consumers of a group share a partition (`parallel`), a consumer no longer has to
-    // wait until another consumer's lease on the partition ends.
+    // When a partition becomes parallel, consumers no longer have to wait for its current lease to end.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
         delivery_hints::sweep_for_shorter_delay(tables, queue.qid);
@@ -59,7 +57,7 @@ fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     }
 }
 
-/// Records changes of governance options (approval, dead letters, retention) in the audit log.
+/// Records in the audit log any change to the options for approval, dead letters and retention.
 fn audit(queue: &str, old: &QueueOptions, new: &QueueOptions) {
     if let Some(changes) = old.governance_changes(new) {
         dlq_event::note("queue_configured", None, Some(queue), &serde_json::json!({"options": changes}));

@@ -1,8 +1,7 @@
 //! Creates dead letters. [`queen_core::ack::settle`] decides after which failure a message becomes a dead letter.
-//! `claim/undeliverable.rs` decides this for messages that are past their deadline, or were delivered too often. The
-//! transaction that creates the dead letter also moves the consumer group's cursor (its position in the partition) past
-//! the message. If the queue's option `deadLetterTo` names another queue, a copy of the message is pushed to that
-//! queue.
+//! `claim/undeliverable.rs` creates dead letters for messages that are past their deadline, or were delivered too
+//! often. The transaction that creates the dead letter also moves the consumer group's cursor past the message. If the
+//! queue's option `deadLetterTo` names another queue, a copy of the message is pushed to that queue.
 //!
 //! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`,
 //! and a payload that cannot be encrypted is redacted.
@@ -35,7 +34,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Prefix of the transaction ids of copies of dead letters, which queen pushes to the queue `deadLetterTo`.
+/// Prefix of the transaction id that a dead letter's copy gets in the `deadLetterTo` queue.
 const COPY_PREFIX: &str = "dead:";
 
 /// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
@@ -58,13 +57,12 @@ pub struct Failure<'a> {
 }
 
 thread_local! {
-    // Caches two parsed queue options, with their text as the key: the rules that classify failures, and the paths of
-    // payload values that redaction keeps.
+    // Caches the parsed queue options `deadLetterRules` and `redactionAllow`, keyed by their JSON text.
     static COMPILED: RefCell<HashMap<String, Rc<(Rules, AllowedPaths)>>> = RefCell::default();
 }
 
-/// Parses two queue options: the rules that classify failures, and the paths of payload values that redaction keeps.
-/// Returns `None` if both queue options, `deadLetterRules` and `redactionAllow`, are empty.
+/// Parses the queue options `deadLetterRules` and `redactionAllow`. Returns `None` if the queue has neither dead letter
+/// rules nor allowed paths.
 pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
     if options.dead_letter_rules.is_empty() && options.redaction_allow.is_empty() {
         return None;
@@ -77,7 +75,7 @@ pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
         if known.len() >= 100 {
             known.clear();
         }
-        // Compiling the rules that classify failures does not fail, because `queen.configure` refuses invalid rules.
+        // Compiling the rules cannot fail, because `queen.configure` has validated them.
         let rules = Rules::compile(&options.dead_letter_rules).ok()?;
         let made = Rc::new((rules, AllowedPaths::parse(&options.redaction_allow).ok()?));
         known.insert(key, made.clone());
@@ -107,10 +105,10 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
     Ok(Found { frame, stored_at: head.created_at })
 }
 
-/// Creates the dead letter of a message for `group`. The caller has locked the group's cursor (its position in the
-/// partition). Does nothing if the group already has a dead letter for this message. If the queue has the option
-/// `autoPauseCount`, also counts the failure, because too many failures pause the group. `found` is the message, if the
-/// caller has already read it. Returns `CorruptSegment` if the message was deleted or is damaged.
+/// Creates the dead letter of a message for `group`. The caller has locked the group's cursor. Does nothing if the
+/// group already has a dead letter for this message. If the queue has the option `autoPauseCount`, also counts the
+/// failure, because too many failures pause the group. `found` is the message, if the caller has already read it.
+/// Returns `CorruptSegment` if the message was deleted or is damaged.
 pub fn file(
     tables: &Tables,
     queue: &Queue,
@@ -137,8 +135,8 @@ pub fn file(
     let (error, reason) = (mask::error_text(&failure.text), mask::error_text(&failure.reason));
     let code = queen_core::classify::clean_code(&mask::mask(&code));
     let read = evidence.headers();
-    // Do not mask the header `traceparent` unless the other headers are redacted, because its digits look like a
-    // credential, and would be removed.
+    // Mask the header `traceparent` only if all headers are redacted, because masking mistakes its digits for a
+    // credential.
     let mask_header = |text: String| if evidence.redaction == NOT_REDACTED { text } else { mask::error_text(&text) };
     let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
     let transaction_id = frame.transaction_id_text();
@@ -178,9 +176,8 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // If the message is itself the copy of a dead letter, do not push another copy to the queue `deadLetterTo`. The
-    // prefix of the transaction id is not enough to recognise the copy of a dead letter, because producers can choose
-    // the same prefix.
+    // If the message is itself the copy of a dead letter, do not push another copy to the queue `deadLetterTo`. Check
+    // `by_broker` too, because a producer's transaction id can also begin with `COPY_PREFIX`.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
@@ -235,11 +232,10 @@ fn seal(plain: &str) -> Option<String> {
 }
 
 impl Kept<'_> {
-    /// Returns an HMAC of the original payload. Returns `None` if no encryption key is configured, or if the dead
-    /// letter contains the payload as plain text, because readers can then compute a hash themselves.
+    /// Returns an HMAC of the original payload. Returns `None` if no encryption key is configured. Also returns `None`
+    /// if the payload is stored as plain text, because readers can then hash it themselves.
     ///
-    /// The hash of a payload needs a key, because a reader could otherwise find a redacted payload by computing the
-    /// hashes of all possible payloads.
+    /// With an unkeyed hash, a reader could recover a redacted payload by hashing guesses.
     fn keyed_hash(&self) -> Option<String> {
         let plain = self.plain.as_deref().filter(|_| self.sealed || self.redaction != NOT_REDACTED)?;
         settings::key_ring().ok()?.payload_hash(plain.as_bytes())
@@ -273,24 +269,23 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     };
     let seals = target.options.encryption_enabled && settings::key_ring().is_ok_and(|ring| !ring.is_empty());
     if target.options.encryption_enabled && !seals {
-        // Do not copy the message to the queue that `deadLetterTo` names if that queue is encrypted and no key is
-        // configured, because the failing push would also roll back the dead letter.
+        // The `deadLetterTo` queue is encrypted, but no key is configured. Do not forward the message, because the
+        // failing push would roll back the dead letter.
         pgrx::warning!(
             "a dead letter was filed but not forwarded, because the queue for dead letters is encrypted and no key is configured"
         );
         return Ok(());
     }
-    // Redact the payload that is copied to the queue `deadLetterTo` if the dead letter is redacted, or if the original
-    // message is encrypted and the copy would not be encrypted.
+    // Redact the forwarded payload if the dead letter is redacted, or if an encrypted payload would be stored as plain
+    // text.
     let whole = record.redaction != REDACTED && (!secret || seals);
     let payload = match &evidence.plain {
         Some(plain) if whole => plain.as_ref().to_owned(),
         Some(plain) => redact(plain, allow),
         None => redact("", allow),
     };
-    // The copy of a dead letter in the queue `deadLetterTo` has a header with the number of attempts to process the
-    // message. Count only attempts that the consumer has reported as failed, unless the message is a dead letter
-    // because it was delivered too often.
+    // The forwarded message has a header with the number of attempts to process it. Count only reported failures as
+    // attempts, unless the message has reached `maxDeliveries`.
     let attempts = match record.reason.as_str() {
         "max_deliveries" => record.attempts,
         _ => record.attempts.min(record.retry_count.saturating_add(1)),
@@ -323,9 +318,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates the queue that the option `deadLetterTo` of the queue `source` names. If `secret` is true, the new queue is
-/// encrypted. If `source` encrypts its dead letters, the new queue also gets the options of `source` that hide payloads
-/// from some users.
+/// Creates the `deadLetterTo` queue for the queue `source`. If `secret` is true, the new queue is encrypted. If
+/// `source` encrypts its dead letters, the new queue inherits its options `deadLetterPayload` and `redactionAllow`.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {

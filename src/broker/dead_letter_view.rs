@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::HashMap;
 
-/// Decides which callers see only a redacted form of a dead letter's encrypted payload.
+/// Selects the callers for whom an encrypted dead letter's payload is redacted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Redaction {
     Always,
@@ -29,8 +29,7 @@ pub struct PayloadReader {
     opener: Opener,
     redaction: Redaction,
     may_replay: OnceCell<bool>,
-    /// Maps the name of a queue to the paths of the payload values that redaction keeps (queue option
-    /// `redactionAllow`).
+    /// The parsed option `redactionAllow` of each queue, by queue name.
     allowed_paths: HashMap<String, AllowedPaths>,
 }
 

@@ -1,27 +1,21 @@
 //! The only module that writes and deletes **delivery hints**: rows that tell a pop in which partition, and from when
 //! on, a consumer group may find messages.
 //!
-//! **Invariant:** if a partition has messages for a registered group (one that can pop without naming a partition), the
-//! group has a delivery hint for this partition, or a sweep hint, which makes a pop check many partitions. Without a
-//! delivery hint, only pops that name the partition find its messages. An unnecessary delivery hint only makes a pop
-//! read a partition in vain. Code that cannot know whether a partition has messages for a group must write or keep a
-//! delivery hint, so that the group's pops read the partition.
+//! **Invariant:** if a partition has messages for a registered group, the group has a delivery hint that covers the
+//! partition. Without a delivery hint, only pops that name the partition find its messages. An unnecessary delivery
+//! hint only costs a pop one lookup. When in doubt, code must write or keep a delivery hint.
 //!
-//! - An append writes a delivery hint only if the group had no messages left to read in the partition, because a group
-//!   with messages left already has a delivery hint for the partition.
-//! - If a group's cursor (its position in a partition) contains a lease, or a pause after a failure, the group has a
-//!   delivery hint for the partition with the time at which the lease or pause ends, or an earlier time.
-//! - If a group's cursor (its position in a partition) contains neither a lease nor a pause after a failure, and the
-//!   partition has messages after this position, even uncommitted ones, the group has a delivery hint for the
-//!   partition.
-//! - If a pop finds a partition with a delivery hint, and leases messages there, it usually keeps the delivery hint,
-//!   and stores the hint's time in the group's cursor (`hint_at`). Only a transaction that has locked a group's cursor
-//!   in a partition postpones or deletes the delivery hint that leads the group's pops to this partition.
-//! - A **sweep** hint makes a pop check all partitions of the queue whose keys are above a given key.
+//! - An append writes a delivery hint only if the group had caught up in the partition, because otherwise a hint
+//!   already exists.
+//! - If a cursor has a lease or a retry pause, a delivery hint is due no later than the end of that lease or pause.
+//! - A cursor without a lease or retry pause has a delivery hint whenever messages follow it, even uncommitted ones.
+//! - A pop that leases messages usually keeps the delivery hint that it followed, and stores the hint's time in the
+//!   cursor (`hint_at`). A transaction must lock a cursor before it postpones or deletes that cursor's delivery hint.
+//! - A **sweep hint** is a delivery hint for all partitions of the queue above a given `pid`.
 //!
 //! An append and an acknowledgment of the partition's last message may run at the same time, without waiting for each
-//! other. Both an append and an acknowledgment write their own row before they read the other's row, committed or not,
-//! so at least one of the two notices that the group needs a delivery hint for the new message.
+//! other. Appends and acknowledgments both write first, and then read each other's rows, including uncommitted ones. So
+//! when an append races with an acknowledgment, at least one of them sees that a delivery hint is needed.
 
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -35,23 +29,21 @@ use crate::tables::queue::Queue;
 use crate::tables::segment;
 use crate::tables::subscription::{self, Subscription};
 
-/// The queue option `windowBuffer` delays messages, so that pops deliver many of them together. If at least this many
-/// messages are waiting in a partition, pops deliver them before the delay has ended.
+/// The queue option `windowBuffer` delays messages, so that pops deliver many of them together. The `windowBuffer`
+/// delay ends early once this many messages are waiting in a partition.
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found a damaged segment there, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
-/// Age in microseconds after which a pop replaces the delivery hint that has led the pop to a partition. A very old
-/// delivery hint would make pops slow while VACUUM cannot remove deleted rows, because each pop reads all delivery
-/// hints from the group's oldest one on, including deleted ones.
+/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. An old delivery hint slows pops
+/// down, because they scan all hints after it, including deleted ones that VACUUM cannot remove yet.
 const MAX_HINT_AGE: i64 = 1_000_000;
-/// Number of leased partitions that a pop skips without postponing the delivery hints that lead pops to these
-/// partitions. If a pop finds more leased partitions than [`MAX_SKIPPED`], it postpones the delivery hints of the
-/// additional partitions until the leases there end.
+/// Maximum number of leased partitions that a pop skips without postponing their delivery hints. Beyond this limit, a
+/// pop postpones the delivery hint of each leased partition until the lease ends.
 pub const MAX_SKIPPED: usize = 8;
 
 /// Returns the earliest time at which the messages of a segment can be delivered. `created_at` is the time at which the
-/// segment was stored. If `created_at` is in the future, because the computer's clock was set back, the messages are
-/// not delayed.
+/// segment was stored. In a queue without a delay, messages are due now even if `created_at` is in the future because
+/// the clock was set back.
 pub fn due_at(queue: &Queue, created_at: i64) -> i64 {
     let delay = i64::from(queue.options.delayed_processing.max(queue.options.window_buffer));
     if delay > 0 { created_at + delay * 1_000_000 } else { created_at.min(clock::now()) }
@@ -79,12 +71,12 @@ pub fn add_for_append(
     };
     let idle = of_parallel
         .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
-        // If the group has not read the partition yet, only the first append after the group's start has to write a
-        // delivery hint. If the clock was set back, every append writes a delivery hint, because the times of the
-        // messages do not show whether an earlier append after the group's start has already written a delivery hint.
+        // If the group has no cursor yet, only the first append after the group's start time must write a delivery
+        // hint. If the clock was set back, always write a delivery hint, because timestamps no longer show which append
+        // was the first.
         .unwrap_or_else(|| before.written_at.is_none_or(|at| at < group.start_at) || created_at > clock::now());
-    // If retention has deleted all older messages of the partition, always write a delivery hint, because a pop that
-    // found no messages may have deleted the group's previous delivery hint.
+    // If retention has emptied the partition, always write a delivery hint, because a pop may have deleted the previous
+    // one.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
     let idle = idle || (retains && segment::trimmed(tables, partition.pid) >= before.offset);
     if idle {
@@ -99,16 +91,15 @@ pub fn add_for_append(
     }
 }
 
-/// Writes a delivery hint if the partition has messages after the group's position (`cursor`), committed or not. The
-/// caller has checked that the partition is not leased to the group, and not paused after a failure.
+/// Writes a delivery hint if any messages follow the cursor, even uncommitted ones. The caller has checked that the
+/// cursor has neither a lease nor a retry pause.
 pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
     if has_rest(tables, cursor) {
         delivery_hint::insert(tables, cursor.gid, clock::now(), cursor.pid);
     }
 }
 
-/// Stores a group's changed cursor. If the group's lease, or its pause after a failure, has changed or ended, also
-/// updates the delivery hint that leads the group's pops to the partition.
+/// Stores a group's changed cursor. Also updates the delivery hint if the cursor's lease or retry pause has changed.
 pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &Subscription) {
     cursor::replace(tables, after);
     if group.registered && (before.lease != after.lease || before.not_before != after.not_before) {
@@ -116,17 +107,16 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
     }
 }
 
-/// Stores the group's cursor after a pop has found a partition with the delivery hint `due`, and has claimed messages
-/// there. Usually keeps the delivery hint `due` for the next pop. If the pop has left messages in the partition while
-/// other partitions wait, gives the delivery hint the current time, so that the next pops read the other partitions
-/// first.
+/// Stores the group's cursor after a pop has followed the delivery hint `due` and claimed messages. Usually keeps the
+/// delivery hint `due` for the next pop. If messages remain while other partitions are waiting, moves the delivery hint
+/// to the current time, so that those partitions go first.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
-    // Give the delivery hint a later time than all delivery hints that this pop reads, even if the clock was set back,
-    // because this pop would otherwise read the same delivery hint again.
+    // A new delivery hint must be later than `visited_until` even if the clock was set back, or this pop would read the
+    // hint again.
     let now = clock::now().max(due.visited_until + 1);
-    // Before this pop locked the cursor, another pop may have postponed or deleted the delivery hint that led this pop
-    // to the partition, so check that the delivery hint still exists.
+    // Check that the delivery hint still exists, because another pop may have moved or deleted it before the cursor was
+    // locked.
     let stays = (!due.others_wait || has_claimed_all(tables, cursor))
         && now - hint.due_at < MAX_HINT_AGE
         && delivery_hint::find(tables, cursor.gid, hint.due_at, cursor.pid).is_some();
@@ -144,11 +134,10 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     }
 }
 
-/// Updates the delivery hint that leads a group's pops to a partition, after the caller has changed the group's cursor
-/// there. Deletes the delivery hint with the time `former_end`, which is the end of the lease or pause that the cursor
-/// had before the change. If a delivery hint with the time `cursor.hint_at` exists, keeps it until the group has read
-/// all messages of the partition, or must pause after a failure. If there is no delivery hint with the time
-/// `cursor.hint_at`, writes a new one if the group needs it.
+/// Updates a cursor's delivery hint after the caller has changed the cursor. Deletes the delivery hint for the end of
+/// the previous lease or pause (`former_end`). Keeps the delivery hint at `cursor.hint_at` until the group has caught
+/// up or must pause after a failure. If there is no delivery hint with the time `cursor.hint_at`, writes a new one if
+/// the group needs it.
 pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
     let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
         return move_to(tables, former_end, cursor, cursor.hinted_at());
@@ -190,14 +179,13 @@ fn move_to(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, next: Opti
     }
 }
 
-/// Deletes the delivery hint of messages that a pop has found without this hint, for example because the client has
-/// named the partition. `written_at` is the time at which the oldest message that the pop has leased or acknowledged
-/// was stored.
+/// Deletes a delivery hint whose messages a pop has found in another way, for example by partition name. `written_at`
+/// is the time at which the oldest claimed message was stored.
 pub fn remove_for_found_messages(tables: &Tables, queue: &Queue, cursor: &Cursor, written_at: i64) {
     delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
 }
 
-/// What a pop does with a delivery hint if the messages that it has found with the hint are leased.
+/// How a pop treats the delivery hint of a partition that is already leased.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfLeased {
     /// The pop leaves the delivery hint unchanged, and continues with the group's next one.
@@ -206,26 +194,25 @@ pub enum IfLeased {
     MoveHint,
 }
 
-/// Returns whether a pop skips or postpones this delivery hint if the partition that the hint names is leased.
-/// `skipped` is the number of leased partitions that the pop has already skipped.
+/// Chooses between skipping and postponing a delivery hint, in case its partition turns out to be leased. `skipped` is
+/// the number of leased partitions that the pop has already skipped.
 pub fn if_leased(hint: &Hint, skipped: usize) -> IfLeased {
     let is_old = clock::now() - hint.due_at > MAX_HINT_AGE;
     if skipped < MAX_SKIPPED && !is_old { IfLeased::Skip } else { IfLeased::MoveHint }
 }
 
-/// Deletes a delivery hint after a pop has read the partition that the hint names. The caller has checked that the
-/// group's pops miss no messages without this delivery hint.
+/// Deletes a delivery hint that a pop has followed. The caller has checked that no message still needs this delivery
+/// hint.
 pub fn remove_followed(tables: &Tables, hint: &Hint) {
     delivery_hint::delete(tables, hint);
 }
 
 /// Moves a delivery hint to the time at which the partition's messages can be delivered. Returns `false` if another
-/// transaction has locked or deleted the row `hint`.
+/// transaction has locked or deleted the delivery hint.
 pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
-        // Before writing the new delivery hint, delete an existing one with the same partition and time, because one is
-        // enough.
+        // Delete any delivery hint with the same partition and time first, to avoid a duplicate.
         delivery_hint::delete_exact(tables, gid, time, hint.pid);
         delivery_hint::insert(tables, gid, time, hint.pid);
     }
@@ -233,7 +220,7 @@ pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
 }
 
 /// Postpones the delivery hint for a partition with a damaged segment, so that pops read other partitions first.
-/// Returns `false` if another transaction has locked or deleted the row `hint`.
+/// Returns `false` if another transaction has locked or deleted the delivery hint.
 pub fn postpone_damaged(tables: &Tables, gid: i64, hint: &Hint) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
@@ -247,37 +234,33 @@ pub fn add_for_damaged(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now() + DAMAGED_RETRY_INTERVAL, pid);
 }
 
-/// Writes a delivery hint for a partition that another transaction is creating, because that transaction may have
-/// written its messages before the group existed, and so without a delivery hint for the group.
+/// Writes a delivery hint for a partition that another transaction is creating. The partition's creator has written no
+/// delivery hint if it appended its messages before the group existed.
 pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition from which a sweep (a check of all partitions) has not claimed all messages,
-/// for example because another transaction has locked the group's cursor.
+/// Writes a delivery hint for a partition in which a sweep has left messages, for example because the cursor was
+/// locked.
 pub fn add_for_busy_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition in which a sweep (a check of all partitions) has found only uncommitted
-/// messages.
+/// Writes a delivery hint for a partition in which a sweep has found only uncommitted messages.
 pub fn add_for_open_append(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition in which a sweep (a check of all partitions) has found messages that can be
-/// delivered only at `time`.
+/// Writes a delivery hint for a partition in which a sweep has found messages that can be delivered only at `time`.
 pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
-/// [`add_for_delivery`] rounds the time of a delivery hint up to a multiple of this number of microseconds, so that
-/// many messages share one delivery hint. Because the time of their delivery hint is rounded up, messages that a
-/// consumer has not acknowledged may be delivered again up to 100 milliseconds after their lease has ended.
+/// [`add_for_delivery`] rounds times up to a multiple of this interval (in microseconds), so that many messages share
+/// one delivery hint. Rounding can delay a redelivery by up to 100 milliseconds after the lease has ended.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
 
-/// Makes sure that the group has a delivery hint for messages that can be delivered again at `time`, in a parallel
-/// partition (one that several consumers of a group can use at the same time).
+/// Ensures that a delivery hint exists for messages of a parallel partition that can be redelivered at `time`.
 pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
     if delivery_hint::find(tables, gid, time, pid).is_none() {
@@ -285,27 +268,24 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     }
 }
 
-/// Writes delivery hints for all messages that the group has received, but not settled, in a parallel partition (one
-/// that several consumers of a group can use at the same time). The group may have no delivery hints yet, because pops
-/// that name a partition do not need them.
+/// Writes delivery hints for all of the group's deliveries in a parallel partition. The group may have no delivery
+/// hints yet, because pops that name a partition do not need them.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);
     }
 }
 
-/// Writes a delivery hint for messages that the group has already received, but can get again at `time`, for example
-/// because a consumer has reported a failure.
+/// Writes a delivery hint for messages that can be redelivered at `time`, for example after a nack.
 pub fn add_for_returned(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
-/// Maximum time for which a group's pops begin with the same parallel partition (one that several consumers of the
-/// group can use at the same time), in microseconds.
+/// Maximum time for which a group's pops try the same parallel partition first, in microseconds.
 const TURN: i64 = 100_000;
 
-/// If a partition's delivery hint is older than [`TURN`], gives it the current time, so that the next pops read other
-/// partitions first.
+/// Moves a delivery hint that is older than [`TURN`] to the current time, so that the next pops read other partitions
+/// first.
 pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     let now = clock::now();
     if now - hint.due_at > TURN {
@@ -313,39 +293,37 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
-/// Deletes a sweep hint, which tells pops to check all partitions of a queue, because the caller now checks the
-/// partitions. If the caller does not check all partitions, it must call [`continue_sweep`], so that the next pop
-/// checks the rest. Returns `false` if another transaction has already deleted the sweep hint, in order to check the
-/// partitions itself.
+/// Deletes the delivery hint that requests a sweep, because the caller is starting that sweep. If the caller does not
+/// check all partitions, it must call [`continue_sweep`], so that the next pop checks the rest. Returns `false` if
+/// another transaction has already taken over the sweep.
 pub fn take_sweep(tables: &Tables, sweep: &Hint) -> bool {
     delivery_hint::delete(tables, sweep)
 }
 
-/// Writes a sweep hint for the partitions with keys above `after`, so that the next pop checks them.
+/// Makes the group's next pop continue the sweep with the partitions whose `pid` is above `after`.
 pub fn continue_sweep(tables: &Tables, gid: i64, after: i64) {
     delivery_hint::insert_sweep(tables, gid, after);
 }
 
-/// Makes the next pop of a newly registered group check all partitions, so that the group finds the stored messages.
+/// Requests a sweep for a newly registered group, so that the group finds the existing messages.
 pub fn sweep_for_new_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes the next pop of a group check all partitions after the group was paused and resumed. Pausing and resuming a
-/// group replace the group's row in the table `subscription`, and an append at the same time may have written no
-/// delivery hint for the group.
+/// Requests a sweep for a group that was resumed. Pausing or resuming replaces the group's row, so a concurrent append
+/// may have missed the group and written no delivery hint.
 pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes the next pop of a group check all partitions after the group's start was moved back, because the group may
-/// have no delivery hints for the messages after the new start.
+/// Requests a sweep after a group's start position was moved back, because the older messages may have no delivery
+/// hints.
 pub fn sweep_for_new_start(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes the next pop of each group check all partitions after the queue's delay was shortened, because messages are
-/// now available earlier than their delivery hints say.
+/// Requests a sweep for each group after the queue's delay was shortened, because the existing delivery hints are now
+/// due too late.
 pub fn sweep_for_shorter_delay(tables: &Tables, qid: i64) {
     for group in subscription::of_queue(tables, qid).iter().filter(|group| group.registered) {
         delivery_hint::insert_sweep(tables, group.gid, 0);
@@ -356,8 +334,7 @@ pub fn remove_of_group(gid: i64) {
     delivery_hint::delete_of_group(gid);
 }
 
-/// Makes the group's next pop check all partitions, because the caller has deleted the group's positions and delivery
-/// hints, so that the group starts again.
+/// Requests a sweep for a group that starts over after its cursors and delivery hints were deleted.
 pub fn sweep_for_restarted_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
@@ -366,7 +343,7 @@ pub fn remove_of_queue(qid: i64) {
     delivery_hint::delete_of_queue(qid);
 }
 
-/// Deletes the delivery hints (rows that tell pops where messages are) of groups and partitions that no longer exist.
+/// Deletes the delivery hints of groups and partitions that no longer exist.
 pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }

@@ -45,8 +45,8 @@ pub fn drop_group(
     Ok(drop_locked(tables, &groups, remains))
 }
 
-/// Deletes the cursors of groups that have the same name in different queues, and the delivery hints, which tell the
-/// groups' pops where messages are. The caller has called [`subscription::lock_group`] for each group.
+/// Deletes the cursors and delivery hints of `groups`, which have the same name but belong to different queues. The
+/// caller has called [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
     let removed = remove_cursors(tables, groups);
     for group in groups {
@@ -123,12 +123,12 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
     }
 }
 
-/// Returns whether messages have been waiting for the group since the time `since`. The result is only a first check,
-/// because the function does not lock cursors.
+/// Returns whether messages have been waiting for the group since the time `since`. The result may be outdated, because
+/// this function reads cursors without locking them.
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
-        // If the group's oldest delivery hint is older than `since`, the group has not popped since then, because a pop
-        // replaces delivery hints that are older than a second.
+        // Pops replace delivery hints that are over a second old, so a hint from before `since` shows that the group is
+        // idle.
         return delivery_hint::oldest(tables, group.gid).is_some_and(|due_at| due_at <= since);
     }
     cursor::of_group(tables, group.gid).into_iter().any(|pid| {
@@ -145,11 +145,10 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
     segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset > cursor.committed
 }
 
-/// Stores the current time in the group's cursor, so that [`drop_idle`] later knows since when messages have been
-/// waiting for the group. Writes the time to the column `not_before`, because the next pop or acknowledgment of the
-/// group clears this column. Call this function only for groups whose pops always name a partition. For groups that pop
-/// from any partition, the time of the oldest delivery hint (a row that tells pops where messages are) shows since when
-/// messages have been waiting.
+/// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
+/// Writes the time to the column `not_before`, because the next pop or acknowledgment of the group clears this column.
+/// Only unregistered groups need this function, because a registered group's oldest delivery hint already shows the
+/// waiting time.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
@@ -175,8 +174,8 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
             }
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
-                // A pop or acknowledgment has cleared the time that `note_waiting_messages` had stored in the cursor,
-                // so the group has popped.
+                // The group is active, because a pop or acknowledgment has cleared the time that
+                // `note_waiting_messages` stored.
                 None if !group.registered && is_behind(tables, &cursor) => true,
                 None => {
                     segment::at_or_before(tables, pid, cursor.committed).is_some_and(|head| head.created_at > since)

@@ -11,16 +11,16 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::{dead_letter, dlq_event, parallel_cursor, partition, subscription, timer};
 use queen_core::options::QueueOptions;
 
-/// Drops a queue with its messages, scheduled messages (timers), groups and dead letters. Returns `false` if there is
-/// no queue with this name, and no scheduled message for such a queue. Returns `InvalidArgument` in a REPEATABLE READ
-/// or SERIALIZABLE transaction, whose snapshot hides new messages.
+/// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if there is no queue with this
+/// name, and no scheduled message for such a queue. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE
+/// transaction, whose snapshot hides new messages.
 pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     if transaction::old_snapshot() {
         let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
-    // To avoid deadlocks, delete scheduled messages before locking the queue, because a session that appends scheduled
-    // messages to the queue also locks the scheduled messages first.
+    // To avoid deadlocks, delete the timers before locking the queue, because sessions that fire timers lock in the
+    // same order.
     let had_timers = timer::delete_of_queue(tenant, name);
     queue::lock_name(tables, tenant, name);
     let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(had_timers) };
@@ -28,9 +28,9 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the queue's rows in
-/// the tables `ready` and `cursor`, and then all partitions in order of name. Transactions that acknowledge and push
-/// messages also lock cursors first, and then partitions in order of name.
+/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, locks the queue's delivery
+/// hints and cursors first, and then its partitions in order of name. Transactions that acknowledge and push messages
+/// also lock cursors first, and then partitions in order of name.
 fn drop_locked(tables: &Tables, queue: &Queue) {
     // Delete dead letters before locking partitions, because a replay also locks the dead letter before the partition.
     // The second `purge` deletes the dead letters that other transactions have created since the first one.
@@ -71,8 +71,8 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
         ],
     );
     records += dead_letter::purge(queue.tenant, &queue.name, None);
-    // Record the dropped queue's governance options (approval, dead letters, retention) in the audit log, because a new
-    // queue with the name of the dropped queue starts with the default options.
+    // Record the options for approval, dead letters and retention in the audit log, because dropping and recreating a
+    // queue resets them.
     let governance = queue.options.governance_changes(&QueueOptions::configured_default());
     dlq_event::note(
         "queue_dropped",
@@ -80,8 +80,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
         Some(&queue.name),
         &serde_json::json!({"records": records, "options": governance}),
     );
-    // Wake the consumers that wait for messages of the dropped queue, because they must pop again to subscribe to a new
-    // queue with the name of the dropped queue.
+    // Wake the queue's waiting consumers, because they must pop again to subscribe to a new queue of the same name.
     transaction::wake_consumers(queue.qid);
 }
 

@@ -47,17 +47,17 @@ impl Opener {
 
     /// Returns the payload as its producer pushed it, and whether the returned text is still encrypted.
     ///
-    /// `sealed` is the flag of the message that says whether the broker has encrypted the payload. By default, a
-    /// payload that the broker has not encrypted is returned unchanged, even if it looks encrypted, so that an attacker
-    /// with a stolen database dump cannot push encrypted payloads from the dump, and pop them decrypted.
+    /// `sealed` says whether the broker has encrypted the payload. By default, decrypts only payloads that the broker
+    /// itself has encrypted. If pops decrypted every payload, an attacker could decrypt a stolen database dump by
+    /// pushing and popping its payloads.
     pub fn open<'a>(&self, payload: &'a [u8], sealed: bool) -> (Cow<'a, str>, bool) {
         let text = std::str::from_utf8(payload).unwrap_or_default();
         if let Some(ring) = &self.keys
             && (sealed || self.imported)
             && let Some(plain) = ring.decrypt(text)
             && let Ok(plain) = String::from_utf8(plain)
-            // If the producer has encrypted the payload itself, and the decrypted text is not valid JSON, return the
-            // encrypted payload instead, because clients expect JSON.
+            // Return a producer-encrypted payload unchanged unless it decrypts to valid JSON, because clients expect
+            // JSON.
             && (sealed || check_json(&plain, usize::MAX).is_ok())
         {
             return (Cow::Owned(plain), false);

@@ -7,13 +7,12 @@ use crate::tables::{segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::{Frame, transaction_hash};
 
-/// A search for a message id checks only the messages that were stored within this many microseconds after the time in
-/// the id. If a message was stored more than 10 ms after the time in its id, or if its producer has chosen a
-/// transaction id, the table `transaction_id` has a row for the message.
+/// A message id contains a timestamp, and a search by id reads the messages stored up to this many microseconds later.
+/// The table `transaction_id` indexes the messages stored more than 10 ms after their id's timestamp, and all
+/// transaction ids that producers have chosen.
 const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
 
-/// Returns whether a message was stored (at `created_at`) so soon after the time in its id that searches can find its id
-/// without a row in the table `transaction_id`.
+/// Returns whether the timestamp in a message's id is close enough to `created_at` to find the message by time alone.
 pub fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
     id::unix_micros(message_id)
         .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))

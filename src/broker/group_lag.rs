@@ -10,8 +10,8 @@ use crate::tables::subscription::{self, Subscription};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The limits between the classes of [`GroupLag::distribution`], in microseconds: a second, 10 seconds, a minute, 10 minutes
-/// and an hour.
+/// The bucket boundaries of the histogram [`GroupLag::distribution`], in microseconds: a second, 10 seconds, a minute,
+/// 10 minutes and an hour.
 const LIMITS: [i64; 5] = [1_000_000, 10_000_000, 60_000_000, 600_000_000, 3_600_000_000];
 
 /// How far a consumer group is behind. Times are microseconds since 2000-01-01 UTC.
@@ -23,13 +23,13 @@ pub struct GroupLag {
     /// Number of leased messages.
     pub processing: i64,
     pub oldest_unsettled_at: Option<i64>,
-    /// Numbers of partitions by the age of their oldest unsettled message. `distribution[0]` is the number of
-    /// partitions without unsettled messages. The [`LIMITS`] are the ages that divide the partitions with unsettled
-    /// messages into groups.
+    /// A histogram that counts partitions by the age of their oldest unsettled message. `distribution[0]` is the number
+    /// of partitions without unsettled messages. [`LIMITS`] contains the boundaries between the histogram's other
+    /// buckets.
     pub distribution: [i64; LIMITS.len() + 2],
     /// The partitions that [`GroupLag::worst`] returns, sorted by the time of their oldest unsettled message.
-    /// Partitions without unsettled messages come last, beginning with the most recently written one. At the top of the
-    /// heap is the partition to remove if there are too many.
+    /// Partitions without unsettled messages come last, beginning with the most recently written one. The partition
+    /// with the least lag is at the top of the heap, and is removed when the heap is full.
     worst: BinaryHeap<(i64, Reverse<Option<i64>>, i64, u128)>,
 }
 
@@ -48,8 +48,8 @@ impl GroupLag {
 /// Selects the partitions that [`GroupLag::worst`] returns.
 pub struct WorstFilter<'a> {
     pub prefix: &'a str,
-    /// An index of the array [`GroupLag::distribution`]: selects only the partitions that this element of the array
-    /// counts. `None` selects all partitions.
+    /// Selects only the partitions in this bucket of the histogram [`GroupLag::distribution`]. If `band` is `None`, all
+    /// partitions are selected.
     pub band: Option<usize>,
     pub max: usize,
 }

@@ -24,8 +24,8 @@ pub fn group_of(tables: &Tables, partition_id: u128, lease: u128) -> Option<Stri
     subscription::by_gid(tables, gid).map(|group| group.name)
 }
 
-/// Applies an acknowledgment of a client that names no consumer group. Uses the consumer group that has the lease, or
-/// `__QUEUE_MODE__` (the group of consumers that name no group) if no group has the lease.
+/// Applies an acknowledgment of a client that names no consumer group. Uses the group that holds the lease, or the
+/// default group `__QUEUE_MODE__` if no group holds it.
 pub fn settle_by_lease(
     tables: &Tables,
     tenant: u128,
@@ -51,15 +51,15 @@ pub fn settle_one(
     Ok(results.first().copied().unwrap_or_default())
 }
 
-/// Replaces the error "consumer not found" by "invalid or expired lease", because a client that has sent a lease id but
-/// no group name would not understand an error about the consumer group.
+/// Replaces the error "consumer not found" by "invalid or expired lease", which is clearer to a client that sent a
+/// lease id but no group.
 pub fn blame_lease(result: AckResult) -> AckResult {
     if result.error == Some(settle::NO_CONSUMER) { settle::refused(INVALID_LEASE) } else { result }
 }
 
-/// Applies an acknowledgment that names a lease, but no partition, to the leased message with the same transaction id.
-/// Returns a result with an error text if the lease has no message with this transaction id. Returns `AmbiguousNack` if
-/// several partitions of the lease have a message with this transaction id.
+/// Applies an acknowledgment that identifies its message by lease and transaction id, without a partition. Returns a
+/// result with an error text if the lease has no message with this transaction id. Returns `AmbiguousNack` if several
+/// partitions of the lease have a message with this transaction id.
 pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>) -> Result<AckResult> {
     let (mut with_message, mut without) = (Vec::new(), Vec::new());
     for (gid, pid) in cursor::of_lease(tables, lease) {
@@ -145,7 +145,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
             }
         }
     }
-    // To avoid deadlocks, lock the cursors of all leases in the order of group names, then of partition keys.
+    // To avoid deadlocks, lock the cursors of all leases in the order of group names, then of `pid`.
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {
@@ -160,8 +160,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
         }
         renewed[n].push(Renewed { pid, first: cursor.committed + 1, last, expires_at: end });
     }
-    // Lock rows of the table `delivery` only after all cursors. A transaction that locks a row of `delivery` first, and
-    // then waits for a cursor, could deadlock with an acknowledgment that has locked the cursor.
+    // To avoid deadlocks with acknowledgments, lock deliveries only after all cursors.
     let end = clock::now() + i64::from(seconds) * 1_000_000;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
         let of_parallel = settle::parallel::renew_lease(tables, tenant, lease, end)?;

@@ -1,8 +1,8 @@
 //! Runs automatic maintenance in short steps: applies the retention of all queues, and deletes unused rows.
 //!
 //! The table `queen.maintenance_progress` stores when the next maintenance step is due, and the queue and partition at
-//! which the last step has stopped. All callers of [`step`] share the table `queen.maintenance_progress`: background
-//! workers, sidecars (queen's HTTP servers) and `CALL queen.run_maintenance()`.
+//! which the last step has stopped. Background workers, sidecars and `CALL queen.run_maintenance()` all call [`step`],
+//! and continue each other's work.
 
 use crate::broker::retention::{self, EmptyPartition, Removed};
 use crate::broker::{delivery_hints, drop_group, replay_plan};
@@ -19,8 +19,7 @@ use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
-/// The pause after a maintenance round is at least this many times as long as the round, so that maintenance uses at
-/// most a twentieth of a core.
+/// Minimum ratio of pause to working time, so that maintenance uses at most a twentieth of a core.
 const PAUSE_FACTOR: i64 = 20;
 /// Time after which a maintenance step stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
@@ -64,8 +63,8 @@ pub fn step() -> Duration {
     if finished { ROUND_INTERVAL } else { Duration::ZERO }
 }
 
-/// Runs all maintenance for the queues of a tenant in the caller's transaction, even if the time for the next step has
-/// not come yet. Returns `None` if another session is running maintenance.
+/// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
+/// another session is running maintenance.
 pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
     if !lock(Creation::Maintenance, IfLocked::Skip) {
         return Ok(None);
@@ -78,8 +77,8 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     Ok(Some((removed, tidy())))
 }
 
-/// Deletes old messages according to the retention options of each queue, starting at the partition after which the
-/// last maintenance step has stopped. Stops at the time `until`. Returns whether it has reached the last queue.
+/// Applies retention to each queue, continuing where the last maintenance step stopped. Stops at the time `until`.
+/// Returns whether all queues are done.
 fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
         if qid != progress.qid {
@@ -100,9 +99,8 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     true
 }
 
-/// Deletes old messages of the queue, in the partitions whose keys are above `after`. Stops at the time `until`, and
-/// returns the key of the last partition that it has handled. Returns `None` if the queue has no more partitions to
-/// handle.
+/// Deletes old messages of the queue, in the partitions whose `pid` is above `after`. Stops at the time `until`, and
+/// returns the `pid` of the last finished partition. Returns `None` if the queue has no more partitions to handle.
 fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };

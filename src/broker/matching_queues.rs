@@ -1,8 +1,6 @@
-//! Pops by namespace or task, which are options of queues: finds the queues with a given namespace and task, and claims
-//! messages from those that have messages for the consumer group.
+//! Pops from all queues whose options `namespace` and `task` match the client's request.
 //!
-//! Each backend caches which queues have given values of the options `namespace` and `task`, so that a pop does not
-//! have to read all queues of the tenant.
+//! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
 use crate::broker::choose_partitions::Search;
 use crate::error::Result;
@@ -22,8 +20,7 @@ const MAX_FIRST_CONTACTS: usize = 500;
 /// Maximum number of subscriptions that a backend caches, except if a single pop needs more.
 const MAX_CACHED: usize = 20_000;
 
-/// The queues that match a namespace and task, each with the subscription of the pop's group, sorted by
-/// [`Subscription::gid`].
+/// The matching queues, each with the popping group's subscription, sorted by [`Subscription::gid`].
 type Members = Rc<Vec<(Queue, Subscription)>>;
 
 /// Key of a cache entry: tenant, namespace, task and name of the consumer group.
@@ -31,26 +28,25 @@ type Key = (u128, Option<String>, Option<String>, String);
 
 #[derive(Default)]
 struct Cache {
-    /// The value of [`list_generation`] just before the cached queues were read. If [`list_generation`] no longer
-    /// returns `generation`, the cached queues are outdated.
+    /// The value of [`list_generation`] just before the cached queues were read. If [`list_generation`] has changed,
+    /// the cached queues are outdated.
     generation: u64,
-    /// The highest key of all queues, including those of other tenants, when the cached queues were read.
+    /// The highest `qid` of any tenant at the time when the cache was filled.
     newest_qid: i64,
     entries: HashMap<Key, Members>,
 }
 
 thread_local! {
     static CACHE: RefCell<Cache> = RefCell::default();
-    /// A number that decides with which queue the next pop begins. `TURN` starts with the backend's process id, so that
-    /// the pops of different sessions begin with different queues.
+    /// A counter that rotates which queue a pop tries first. `TURN` starts with the backend's process id, so that the
+    /// pops of different sessions begin with different queues.
     static TURN: Cell<usize> = Cell::new(std::process::id() as usize);
 }
 
 fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     let generation = list_generation();
-    // If a queue was created after the cache was filled, the cache is outdated, because the new queue may be missing in
-    // it. `list_generation` may not have changed yet, because a commit that creates a queue wakes waiting pops shortly
-    // before PostgreSQL sends the cache invalidation to their sessions.
+    // The cache is outdated if a queue was created after it was filled. Checking `list_generation` is not enough,
+    // because a commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
     let newest_qid = queue::newest(tables);
     CACHE.with_borrow(|cache| {
         let current = cache.generation == generation && cache.newest_qid == newest_qid;
@@ -58,8 +54,7 @@ fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     })
 }
 
-/// Stores a cache entry, unless this backend has received a cache invalidation since `generation` was read, because the
-/// entry may then be outdated.
+/// Stores a cache entry, unless the cache was invalidated after `generation` was read.
 fn store(generation: u64, newest_qid: i64, key: Key, members: &Members) {
     if list_generation() != generation {
         return;
@@ -98,7 +93,7 @@ impl Search<'_> {
     }
 
     /// Claims messages from the queues in `members` in order, until the pop has enough messages. Skips queues in which
-    /// the consumer group has no delivery hint (a row that says where the group may find messages).
+    /// the consumer group has no delivery hint.
     fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)]) -> Result<()> {
         while let Some((_, next)) = members.first()
             && !self.is_complete()
@@ -118,8 +113,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the queues with the namespace and task in `key`, and the subscription of the pop's consumer group to
-    /// each queue. Creates missing subscriptions, but at most [`MAX_FIRST_CONTACTS`] in one call.
+    /// Returns the queues that match `key`, each with the popping group's subscription. Creates missing subscriptions,
+    /// but at most [`MAX_FIRST_CONTACTS`] in one call.
     fn members(&self, key: Key) -> Result<Members> {
         let (tenant, namespace, task, _) = &key;
         let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);

@@ -10,8 +10,8 @@ thread_local! {
     static IDS: RefCell<IdGenerator> = RefCell::new(IdGenerator::new());
 }
 
-/// Reserves `n` consecutive message ids, and returns the first one. Each id contains the time `at` (in microseconds
-/// since 2000-01-01 UTC) or, if that is later, the time in this backend's previous id.
+/// Reserves `n` consecutive message ids, and returns the first one. The ids contain the time `at` (in microseconds
+/// since 2000-01-01 UTC), but never an earlier time than this backend's previous id.
 pub fn new_message_ids(at: i64, n: u64) -> u128 {
     IDS.with_borrow_mut(|ids| ids.reserve(clock::to_unix(at), n))
 }
@@ -19,8 +19,8 @@ pub fn new_message_ids(at: i64, n: u64) -> u128 {
 /// Returns the id for a scheduled message that will be stored at the time `at`. The id contains the time `at`, because
 /// searches find a message by the time in its id.
 pub fn new_message_id_at(at: i64) -> u128 {
-    // Do not use this backend's id generator `IDS` for scheduled messages: each id from `IDS` is higher than the
-    // previous one, so after an id with a future time, all later ids from `IDS` would contain a future time.
+    // Use a new generator, because `IDS` never goes backwards: after one id with a future time, its later ids would
+    // have that time, too.
     IdGenerator::new().reserve(clock::to_unix(at), 1)
 }
 
@@ -31,18 +31,16 @@ pub struct Push<'a> {
     pub payload: Cow<'a, str>,
     /// The transaction id that the producer has chosen, or `None` if the message id is also the transaction id.
     pub transaction_id: Option<Cow<'a, str>>,
-    /// Until when another message with the same transaction id is a duplicate, or `None` for the queue's deduplication
-    /// window.
+    /// How long the transaction id must stay unique, or `None` to use the queue's deduplication window.
     pub unique_until: Option<UniqueUntil>,
     pub trace_id: Option<u128>,
     pub headers: Option<Cow<'a, str>>,
     pub producer: Option<Cow<'a, str>>,
     /// Whether the broker itself pushes the message, because it replays a dead letter or copies it to another queue.
     pub by_broker: bool,
-    /// The interface (SQL or the HTTP API) whose default options the queue gets if this push creates it.
+    /// The interface (SQL or the HTTP API) that determines the default options if this push creates the queue.
     pub interface: Interface,
-    /// The message id, or `None` if the id is chosen when the message is appended, so that the ids in a partition have
-    /// the same order as the offsets.
+    /// The message id, or `None` to let the append assign ids in the order of the offsets.
     pub id: Option<u128>,
 }
 
@@ -77,7 +75,7 @@ impl<'a> Push<'a> {
     }
 }
 
-/// Until when the transaction id of a message cannot be used again.
+/// How long a message's transaction id must stay unique.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum UniqueUntil {
     /// The transaction id cannot be used again until all consumer groups have completed the message, or the message is
@@ -87,9 +85,8 @@ pub enum UniqueUntil {
     Started,
 }
 
-/// Whether the appending transaction is running, preparing or committing. A committing transaction also appends
-/// messages that other sessions push to the same partition. A running or preparing transaction appends only its own
-/// messages, because the other sessions would have to wait until the transaction ends.
+/// Whether the appending transaction is running, preparing or committing. Only a committing transaction performs shared
+/// appends, because the sessions that it serves must wait until it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TransactionPhase {
     /// The transaction is running, and may continue for a long time.

@@ -1,4 +1,4 @@
-//! Hides the parts of stored messages that dead letters of the same queue would hide.
+//! Redacts stored messages by the same rules as the dead letters of their queue.
 
 use crate::broker::dead_letter::compiled;
 use crate::tables::queue::Queue;

@@ -13,8 +13,8 @@ use crate::tables::{cursor, dead_letter};
 pub enum MessageStatus {
     Pending,
     Processing,
-    /// All consumer groups have completed the message. If the queue has named groups, the status of a message does not
-    /// depend on `__QUEUE_MODE__`, the group of consumers that do not name a group.
+    /// All consumer groups have completed the message. The default group `__QUEUE_MODE__` is ignored if the queue also
+    /// has named groups.
     Completed,
     DeadLetter,
 }
@@ -37,12 +37,12 @@ pub struct PartitionProgress<'t> {
     tables: &'t Tables,
     partition_id: u128,
     pub has_dead_letters: bool,
-    /// All messages up to this offset are completed, except those in `unsettled`. -1 if no message is completed.
+    /// All messages up to this offset are completed, except those in `unsettled`. The offset is -1 if no message is
+    /// completed.
     completed: i64,
     /// For each lease: the offset before its first message, and the offset of its last message.
     leased: Vec<(i64, i64)>,
-    /// The first and the last offset of each range of uncompleted messages before `completed`, which can exist only if
-    /// several consumers of a group work on the partition at the same time.
+    /// The inclusive ranges of unsettled offsets in a parallel partition, which may lie before `completed`.
     unsettled: Vec<(i64, i64)>,
 }
 

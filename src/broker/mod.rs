@@ -1,5 +1,5 @@
-//! The rules for appending, delivering, acknowledging and deleting messages, as far as they need the database. The
-//! crate `queen_core` contains the rules that work without a database.
+//! The rules for appending, delivering, acknowledging and deleting messages in the database. The crate `queen_core`
+//! contains the rules that work without a database.
 
 pub mod ack_batch;
 pub mod append;

@@ -14,8 +14,8 @@ use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, delivery, delivery_hint, segment, subscription};
 use queen_core::options::{ConcurrencyLimits, Parallel};
 
-/// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC, or `None` if a pop can
-/// find messages only after another transaction has committed.
+/// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
+/// another transaction's commit can make messages available.
 pub type NextDelivery = Option<i64>;
 
 /// Returns the time at which a pop from any partition of the queue may find messages.
@@ -31,8 +31,8 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     }
 }
 
-/// Returns the time at which `queen.wait` ends for a group, or `None` if that time is after `upto`. Unlike
-/// [`of_group`], returns `None` if the group does not exist and the queue has no messages.
+/// Returns the time at which `queen.wait` should stop waiting for a group's messages, or `None` if that time is after
+/// `upto`. Unlike [`of_group`], returns `None` if the group does not exist and the queue has no messages.
 pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &str, upto: i64) -> NextDelivery {
     match subscription::find(tables, queue.qid, group).filter(|group| group.registered) {
         Some(group) if group.paused => None,
@@ -62,8 +62,7 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
     }
 }
 
-/// The maximum numbers of messages that a group may process at the same time, and the numbers of messages that it is
-/// processing now.
+/// A group's concurrency limits, and how many messages it is processing now.
 struct Limits(ConcurrencyLimits, AtWork);
 
 impl Limits {
@@ -74,8 +73,8 @@ impl Limits {
         has_limit.then(|| Self(limits, delivery::at_work(tables, group.gid)))
     }
 
-    /// If the group already processes as many messages of the partition `pid` as the queue allows, returns the time at
-    /// which the next pop may find messages. If `pid` is `None`, checks the limit for all partitions together.
+    /// If the group has reached its concurrency limit in the partition `pid`, returns the time at which a pop should
+    /// try again. If `pid` is `None`, checks the concurrency limit for the whole queue.
     fn end(&self, pid: Option<i64>) -> NextDelivery {
         let Self(limits, at_work) = self;
         let limit = if pid.is_some() { limits.partition } else { limits.group };
@@ -107,8 +106,8 @@ fn of_existing_group(
     after(tables, queue, partition, committed, now)
 }
 
-/// Returns the time at which the first message after the offset `committed` can be delivered, and `now` if that time has
-/// come.
+/// Returns the time at which the first message after the offset `committed` can be delivered, or `now` if it is already
+/// due.
 fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, now: i64) -> Result<NextDelivery> {
     let from = (committed + 1).max(segment::trimmed(tables, partition.pid) + 1);
     let mut written_at = None;
@@ -130,14 +129,12 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
     Ok(Some(now))
 }
 
-/// Interval in which a waiting consumer checks for messages that a running transaction has received, in microseconds.
-/// The consumer must check repeatedly, because it is not woken when a transaction that has received messages is rolled
-/// back.
+/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
+/// Polling is necessary because a rollback wakes no consumers.
 const RECHECK: i64 = 1_000_000;
 
-/// If the time `next` has come, checks that the group can get messages now. A delivery hint (a row that leads pops to a
-/// partition) also stays while other consumers process the partition's messages, because these messages may have to be
-/// delivered again.
+/// Corrects the next delivery time `next` if it is due, but other consumers hold all the messages. A due delivery hint
+/// does not prove that messages are available, because the hint stays while they are being processed.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {
@@ -158,10 +155,10 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
         let next = match partition {
             Some(_) if let Some(end) = limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) => Some(end),
             Some(partition) => of_existing_group(tables, queue, &partition, group, now)?,
-            // Another transaction is writing the row `hint`, and wakes the waiting consumers at commit if it makes
-            // messages available.
+            // Another transaction is inserting this delivery hint, and its commit wakes waiting consumers if messages
+            // become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // Another transaction is checking all partitions of the queue, but pops find messages beside it.
+            // Another transaction is sweeping the queue, but pops can still claim messages during its sweep.
             None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
@@ -179,8 +176,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             None if due.in_progress.is_some() || cursor::is_being_changed(tables, group.gid, hint.pid) => {
                 Some(now + RECHECK)
             }
-            // If more than `MAX_SKIPPED` partitions are leased, let the client pop, because its pop makes later pops
-            // skip the remaining leased partitions until their leases end.
+            // After `MAX_SKIPPED` leased partitions, tell the client to pop, because a pop postpones the delivery hints
+            // of further leased partitions.
             None if leased == MAX_SKIPPED => Some(now),
             None => {
                 leased += 1;
@@ -198,8 +195,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     if earliest.is_some_and(|earliest| earliest <= now) {
         return earliest;
     }
-    // Search for delivery hints with a future time only after reading those that are due. In the opposite order, both
-    // searches would miss a delivery hint that another pop postpones between them.
+    // Read future delivery hints after the due ones, so that a hint that another pop postpones in between is not
+    // missed.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
 }

@@ -12,17 +12,16 @@ use crate::tables::subscription::{self, Subscription};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
-/// A consumer group that only pops from named partitions has a cursor (position) in each of these partitions. To list a
-/// group's partitions, [`PartitionList`] reads the group's cursors, or all partitions of the queue if there are more
-/// than `MAX_CURSORS` cursors.
+/// Maximum number of cursors that [`PartitionList`] reads to find the partitions of an unregistered group. If the group
+/// has more cursors, the list reads all partitions of the queue instead.
 const MAX_CURSORS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sort {
     Name,
     LastWrite,
-    /// The partition with the oldest unsettled message (neither acknowledged nor a dead letter) comes first. A list in
-    /// the order `Lag` omits partitions without unsettled messages.
+    /// The partition with the oldest unsettled message comes first. This sort order omits partitions without unsettled
+    /// messages.
     Lag,
 }
 
@@ -40,7 +39,7 @@ pub struct PartitionList<'t> {
     queue: &'t Queue,
     /// The consumer group that the caller names, or all groups of the queue if the caller names none.
     groups: Vec<Subscription>,
-    /// Whether the caller names a consumer group, so that the list contains only partitions that this group reads.
+    /// Whether the list is restricted to the partitions that one consumer group reads.
     is_of_group: bool,
     now: i64,
 }
@@ -56,8 +55,8 @@ impl<'t> PartitionList<'t> {
         PartitionList { tables, queue, groups, is_of_group: group.is_some(), now: clock::now() }
     }
 
-    /// Calls `visit` with at most `max_rows` partitions whose names begin with `prefix`. If `sort` is [`Sort::Name`],
-    /// begins with the first partition whose name is after `after`.
+    /// Calls `visit` with at most `max_rows` partitions whose names begin with `prefix`. With [`Sort::Name`], lists
+    /// only names greater than `after`.
     pub fn each(
         &self,
         sort: Sort,
@@ -125,9 +124,8 @@ impl<'t> PartitionList<'t> {
         }
     }
 
-    /// Returns the partitions of a consumer group that only pops from named partitions, beginning after the partition
-    /// name `after`. Returns `None` if the group can also pop without naming a partition, or has more than
-    /// [`MAX_CURSORS`] cursors.
+    /// Returns the partitions that an unregistered group reads and whose names are greater than `after`. Returns `None`
+    /// if the group is registered, or has more than [`MAX_CURSORS`] cursors.
     fn popped_by_name(&self, after: &str) -> Option<Vec<Partition>> {
         let [group] = self.groups.as_slice() else { return None };
         if !self.is_of_group || group.registered {
@@ -141,8 +139,7 @@ impl<'t> PartitionList<'t> {
         Some(partitions)
     }
 
-    /// Reads all partitions of the queue whose names begin with `prefix`, and calls `visit` with the first `max_rows` in
-    /// the order of `sort`.
+    /// Sorts the partitions whose names begin with `prefix`, and calls `visit` with the first `max_rows` of them.
     fn first(
         &self,
         sort: Sort,
@@ -150,9 +147,8 @@ impl<'t> PartitionList<'t> {
         max_rows: usize,
         visit: &mut dyn FnMut(&ListedPartition<'_>),
     ) -> Result<()> {
-        // A heap of the first `max_rows` partitions that the loop has found so far. The top of the heap is the
-        // partition that comes last in the order of `sort`. If the heap has more than `max_rows` partitions, remove the
-        // partition at its top.
+        // A heap of the first `max_rows` partitions that the loop has found so far. The partition that sorts last is at
+        // the top of the heap, and is removed when the heap is full.
         let mut first: BinaryHeap<(i64, i64)> = BinaryHeap::new();
         each_partition(self.tables, self.queue, |partition, stored| {
             let key = match sort {
@@ -179,7 +175,8 @@ impl<'t> PartitionList<'t> {
         Ok(())
     }
 
-    /// Returns the progress in a partition, or `None` if the caller names a group that does not read this partition.
+    /// Returns the progress of the selected or slowest group in a partition, or `None` if the selected group does not
+    /// read it.
     fn progress(&self, partition: &Partition, stored: &StoredRange) -> Result<Option<GroupProgress>> {
         let mut slowest = SlowestGroup::default();
         for group in &self.groups {
@@ -192,10 +189,8 @@ impl<'t> PartitionList<'t> {
         Ok(Some(slowest.progress(stored)))
     }
 
-    /// Calls `visit` with a partition, and with the progress of a consumer group in this partition. If the
-    /// [`PartitionList`] was created without a consumer group, passes the progress of the slowest group. Returns
-    /// `false` without calling `visit` if the [`PartitionList`] was created for a consumer group that does not read the
-    /// partition.
+    /// Calls `visit` with a partition and the progress of the selected group, or of the slowest group if none is
+    /// selected. Returns `false` without calling `visit` if the selected group does not read the partition.
     fn visit(&self, partition: &Partition, visit: &mut dyn FnMut(&ListedPartition<'_>)) -> Result<bool> {
         let mut stored = StoredRange::read(self.tables, partition.pid);
         let Some(progress) = self.progress(partition, &stored)? else { return Ok(false) };

@@ -59,8 +59,7 @@ fn cut(reason: &str) -> &str {
     &reason[..end]
 }
 
-/// A new dead letter that counts towards the queue's option `autoPauseCount`: after this number of dead letters with
-/// the same cause, queen pauses the consumer group.
+/// A new dead letter that counts towards pausing its group automatically (queue option `autoPauseCount`).
 struct CountedFailure {
     queue: Queue,
     group: Subscription,
@@ -92,9 +91,9 @@ pub fn clear_failures() {
 
 /// Pauses groups that have too many dead letters with the same cause, when the transaction is about to commit.
 ///
-/// Transactions that create dead letters at the same time do not see each other's rows, so each of these transactions
-/// locks the group's count of dead letters until it ends. A transaction locks the count of dead letters just before it
-/// commits, because locking a cursor (a group's position in a partition) after this count could cause a deadlock.
+/// Only one transaction at a time counts a group's dead letters, because concurrent transactions would miss each
+/// other's rows. The lock for counting dead letters is taken just before the commit, because locking a cursor after it
+/// could deadlock.
 pub fn pause_failing_groups(tables: &Tables) {
     let mut failures = FAILURES.with_borrow_mut(std::mem::take);
     failures.sort_by_key(|failure| failure.group.gid);

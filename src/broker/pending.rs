@@ -1,5 +1,5 @@
-//! Keeps the pushed messages of the running transaction in memory until it commits, so that the transaction locks no
-//! partition while it runs, and writes nothing if it is rolled back.
+//! Keeps a transaction's pushes in memory until it commits. Pending pushes lock no partitions, and write nothing if the
+//! transaction rolls back.
 
 use crate::broker::append::{append, forget_first_offsets};
 use crate::broker::message::{Push, Pushed, TransactionPhase, new_message_ids};
@@ -12,19 +12,17 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Number of message ids that a transaction reserves at once for a partition, so that the ids of messages that are
-/// stored in one row are consecutive.
+/// Number of message ids that a transaction reserves at once for a partition, so that a segment's ids are consecutive.
 const RESERVED_IDS: u64 = 1 << 20;
 
 #[derive(Default)]
 struct Pending {
     pushes: Vec<Push<'static>>,
-    /// For each nesting level of savepoints with pushes: the level, and the index in `pushes` of the first push at this
-    /// level.
+    /// For each savepoint level that has pushes: the level, and the index of its first push in `pushes`.
     levels: Vec<(i32, usize)>,
     /// For each partition: the next reserved message id, and how many reserved ids are left.
     reserved: HashMap<(u128, String, String), (u128, u64)>,
-    /// Maps the transaction ids that producers have chosen to the index in `pushes` and the message id of the push.
+    /// Maps each transaction id that a producer has chosen to the position and the message id of its push.
     explicit: HashMap<(u128, String, String, String), (usize, u128)>,
     appended: usize,
     /// For each call of [`append_all`] inside a savepoint: a copy of the pushes that were pending before the call. A
@@ -100,8 +98,8 @@ pub fn keep(level: i32) {
         for flushed in &mut p.flushed {
             flushed.level = flushed.level.min(level - 1);
         }
-        // Copies of appended pushes are needed only after a rollback to a savepoint, not after a rollback of the whole
-        // transaction. If a push was appended outside of all remaining savepoints, delete its copy.
+        // Free the copies of appended pushes once no savepoint encloses them, because only a rollback to a savepoint
+        // needs them.
         p.flushed.retain(|f| f.level > 1);
     });
 }
@@ -109,13 +107,12 @@ pub fn keep(level: i32) {
 /// After a rollback to the savepoint at the nesting level `level`, discards the pushes that were made since the
 /// savepoint.
 pub fn discard(level: i32) {
-    // Forget which messages this transaction has appended, because the rollback has unlocked their partitions, and
-    // other transactions can now append to these partitions. After a rollback to a savepoint, a transaction may store
-    // two messages with the same transaction id in a queue without a deduplication window.
+    // Forget the offsets that this transaction has appended, because the rollback has unlocked their partitions for
+    // other producers. After a rollback to a savepoint, a transaction may store two messages with the same transaction
+    // id in a queue without a deduplication window.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
-        // If the rollback to the savepoint has removed appended messages whose pushes are older than the savepoint,
-        // these pushes become pending again.
+        // Pushes that were made before the savepoint, but appended after it, become pending again.
         if let Some(first) = p.flushed.iter().position(|f| f.level >= level)
             && let Some(before) = p.flushed.drain(first..).next()
         {
@@ -144,8 +141,8 @@ pub fn clear() {
     forget_first_offsets();
 }
 
-/// Appends all pending pushes. Returns the number of stored messages. Does not store duplicates that were not
-/// recognised when they were pushed, but counts them in the queue's statistics.
+/// Appends all pending pushes. Returns the number of stored messages. Skips duplicates that are detected only now, and
+/// counts them in the queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     if is_empty() {
         return Ok(0);
@@ -166,8 +163,8 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     Ok(results.iter().filter(|r| !r.duplicate).count() as i64)
 }
 
-/// Counts duplicate pushes in the statistics of their queues. Clients do not learn that a push in `pushes` was a
-/// duplicate, because they have already received the result of the push.
+/// Counts duplicate pushes in the statistics of their queues. Clients are not told about these duplicates, because
+/// their pushes have already returned.
 pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]) -> Result<()> {
     let mut duplicates: HashMap<(u128, &str), i64> = HashMap::new();
     for (push, result) in pushes.iter().zip(results) {

@@ -9,16 +9,14 @@ use crate::tables::{cursor, partition, queue, segment, subscription};
 use queen_core::names;
 use std::cell::Cell;
 
-/// Maximum number of existing queue names with which the name of a new queue is compared, to find a probable
-/// misspelling.
+/// Maximum number of queue names that a pop compares to detect a misspelled name.
 const MAX_COMPARED_QUEUES: usize = 1000;
 
 thread_local! {
     static HAS_REPORTED_LEASED_PARTITION: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Sends a NOTICE if a pop that names no partition has found no messages because the queue is new, or because the
-/// queue's only partition is leased.
+/// Explains an empty pop with a NOTICE if the queue is new, or if its only partition is leased.
 pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, queue_name: &str) -> Result<()> {
     if search.has_created_queue {
         report_new_queue(tables, tenant, queue_name);

@@ -64,11 +64,10 @@ impl StoredRange {
 
 #[derive(Clone)]
 pub struct GroupProgress {
-    /// The group has settled all messages up to this offset. In a parallel partition, on which several consumers of a
-    /// group work at the same time, the group may also have settled messages after the offset `settled`.
+    /// The group has settled all messages up to this offset. In a parallel partition, the group may also have settled
+    /// later messages.
     pub settled: i64,
-    /// Offset of the first message that is neither settled nor leased, or, if there is no such message, the offset
-    /// after the partition's last message.
+    /// Offset of the first message that is neither settled nor leased, or the partition's next offset if there is none.
     pub first_pending: i64,
     /// Number of messages that are neither settled nor leased.
     pub pending: i64,
@@ -80,8 +79,8 @@ pub struct GroupProgress {
 }
 
 impl GroupProgress {
-    /// Reads the progress of a group in a partition. Returns `None` if the group does not read this partition, because
-    /// it has only popped from other, named partitions.
+    /// Reads the progress of a group in a partition. Returns `None` if the group is unregistered and has never popped
+    /// from this partition.
     pub fn read(
         tables: &Tables,
         queue: &Queue,
@@ -148,8 +147,7 @@ impl GroupProgress {
     }
 }
 
-/// The value of [`Delivery::due_at`] for messages that a running transaction has received: other pops can deliver these
-/// messages only if the transaction is rolled back.
+/// The value of [`Delivery::due_at`] for messages of an uncommitted pop, which become available if that pop rolls back.
 pub const MAY_ROLL_BACK: i64 = i64::MAX;
 
 #[derive(Default)]
@@ -161,15 +159,14 @@ pub struct ReceivedMessages {
 }
 
 impl ReceivedMessages {
-    /// Reads which messages of a partition a group has received. Returns `None` if the group has received no messages
-    /// of the partition, or if only one consumer of the group at a time can work on the partition.
+    /// Reads which messages of a partition a group has received. Returns `None` if the partition is ordered, or if the
+    /// group has not read it yet.
     pub fn read(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
         let mut unsettled = delivery::of_partition(tables, gid, pid);
         unsettled.extend(next.taken.iter().map(|taken| {
-            // `taken.row == next.row` means that the transaction that received the messages in `taken` was rolled back,
-            // so another pop can deliver them now.
+            // If `taken.row == next.row`, the pop of these messages was rolled back, so they are available now.
             let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
             Delivery::new(gid, pid, due_at, taken.first, taken.last)
         }));
@@ -182,9 +179,8 @@ impl ReceivedMessages {
     }
 }
 
-/// Finds the slowest consumer group in a partition, whose progress is shown as the progress of the whole queue. The
-/// search for the slowest group ignores `__QUEUE_MODE__`, the group of consumers that do not name a group, if another
-/// group reads the partition.
+/// Finds the slowest consumer group in a partition, whose progress is shown as the progress of the whole queue. Ignores
+/// the default group `__QUEUE_MODE__` if another group reads the partition.
 #[derive(Default)]
 pub struct SlowestGroup(Option<(bool, GroupProgress)>);
 

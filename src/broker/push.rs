@@ -30,10 +30,8 @@ pub struct Deferred {
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
-        // If the producer has not chosen a transaction id, the message cannot be a duplicate, so the queue's messages
-        // need not be searched. If no search for duplicates is necessary, use `find_recent`, which finds the queue
-        // faster than `find`. `find_recent` may miss a queue that another session has created within the last second,
-        // but the transaction searches for the queue again when it appends the message.
+        // A message without a transaction id needs no duplicate check, so use the faster `find_recent`. `find_recent`
+        // may miss a queue created in the last second, but the append looks the queue up again.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
     if let Some(queue) = queue {
@@ -66,8 +64,8 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     Ok(Deferred { message_id, duplicate, original: None })
 }
 
-/// Appends messages immediately, and not only when the transaction commits. If a queue does not exist, creates it with
-/// the default options of `interface`.
+/// Appends messages immediately instead of at commit. If a queue does not exist, creates it with the default options of
+/// `interface`.
 ///
 /// # Errors
 /// If an item is invalid, the error text begins with the item's position in `items`.

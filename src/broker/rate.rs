@@ -6,14 +6,12 @@ use crate::pg::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::{partition, segment};
 
-/// Maximum number of segments (rows with consecutive messages) that are read to count the messages of one time
-/// interval. If a time interval has more than `MAX_READ_SEGMENTS` segments, it is faster to search for the first
-/// segment after the interval, and to count the messages by their offsets.
+/// Maximum number of segments to read for one time interval. For an interval with more segments, it is faster to find
+/// the interval's end and subtract offsets.
 const MAX_READ_SEGMENTS: usize = 100;
 
-/// Returns how many messages were stored between each two successive times in `times`, which is in ascending order. A
-/// message that was stored exactly at a time in `times` belongs to the interval that begins at that time. Reads no
-/// payloads.
+/// Returns the number of messages stored in each time interval. `times` contains the boundaries of the intervals, in
+/// ascending order. Each time interval includes its start and excludes its end. Reads no payloads.
 pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Vec<i64>> {
     let mut counts = vec![0; times.len().saturating_sub(1)];
     for partition in partition::all(tables, queue.qid) {
@@ -28,8 +26,7 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);
     while let Some(from) = next.take() {
-        // The end of the time interval whose messages are being counted (as an index of `times`), and the number of
-        // segments read in this interval.
+        // `times[interval_end]` is the end of the current interval, and `segments` counts the segments read in it.
         let (mut interval_end, mut segments) = (0, 0);
         segment::walk_heads(tables, pid, from, i64::MAX, |head, _| {
             if head.created_at >= end {
@@ -44,8 +41,7 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
                 counts[interval_end - 1] += head.end - head.base + 1;
                 return Ok(true);
             }
-            // This time interval has too many segments to read them all, so search for the first segment after the
-            // interval, and count all messages before that segment.
+            // This time interval has too many segments to read, so find its end and subtract offsets.
             next = segment::first_since(tables, pid, times[interval_end]);
             counts[interval_end - 1] += next.unwrap_or(log_end) - head.base;
             Ok(false)

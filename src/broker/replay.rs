@@ -1,5 +1,5 @@
-//! Replays dead letters: pushes the message of a dead letter to a queue again. Clients can move or repair a single dead
-//! letter, or replay many dead letters with a replay plan. Both use this module.
+//! Replays dead letters: pushes the message of a dead letter to a queue again. This module serves both replay plans and
+//! the replay or repair of a single dead letter.
 
 use crate::broker::append::append;
 use crate::broker::dead_letter::{Replayable, replayable_payload};
@@ -14,8 +14,8 @@ use queen_core::redact::payload_hash;
 use queen_core::{id, names, replay_headers};
 use std::borrow::Cow;
 
-/// The queue and partition to which a dead letter is replayed. `None` means the queue or partition from which the
-/// message came.
+/// The queue and partition to which a dead letter is replayed. A field that is `None` stands for the message's original
+/// queue or partition.
 #[derive(Clone, Copy)]
 pub struct Destination<'a> {
     pub queue: Option<&'a str>,
@@ -36,8 +36,8 @@ impl Destination<'_> {
 }
 
 pub struct Replayed {
-    /// Whether the partition already had a message with the transaction id of the replayed message, so that nothing was
-    /// appended.
+    /// Whether the replay appended nothing, because the target partition already had a message with the same
+    /// transaction id.
     pub duplicate: bool,
     pub queue: String,
     pub partition: String,
@@ -63,8 +63,8 @@ impl Replayed {
         })
     }
 
-    /// Returns the details of the replay for the audit log, which show where the message comes from even after the dead
-    /// letter is deleted.
+    /// Returns the replay's details for the audit log, so that the message's origin stays known after the dead letter
+    /// is deleted.
     pub fn lineage(&self, record: &Record) -> serde_json::Value {
         serde_json::json!({
             "messageId": id::format(self.message_id),
@@ -81,9 +81,9 @@ impl Replayed {
     }
 }
 
-/// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. Only a replay
-/// plan that has neither ended nor expired, and has the same destination and payload, can approve the replay. Returns
-/// `ApprovalRequired` if the queue requires an approval, and no replay plan has approved this replay.
+/// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The approval
+/// must come from an active replay plan with the same destination and payload. Returns `ApprovalRequired` if the queue
+/// requires an approval, and no replay plan has approved this replay.
 fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
     let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
     let queue = queue::find(tables, record.tenant, &record.queue)?;
@@ -104,9 +104,9 @@ fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaire
     Err(error(ErrorKind::ApprovalRequired, message).with_hint(hint))
 }
 
-/// Replays a dead letter, which the caller has locked, and sets its status to `replayed`. Does not change the dead
-/// letter's status if the destination already has a message with the replay's transaction id, because that message may
-/// come from a producer, and not from an earlier replay.
+/// Replays a dead letter, which the caller has locked, and sets its status to `replayed`. If the replay is a duplicate,
+/// keeps the dead letter's status, because a producer may have pushed an unrelated message with the same transaction
+/// id.
 pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
     let replayed = replay(record, to, repaired)?;
     if replayed.as_ref().is_some_and(|replayed| !replayed.duplicate) {

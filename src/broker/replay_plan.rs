@@ -13,12 +13,11 @@ use queen_core::redact::payload_hash;
 use queen_core::replay_plan::{Plan, State, Step, is_temporary};
 use serde_json::{Value, json};
 
-/// Time until the next call of [`run_due_plan`] if another session is running the replay plan that is due, in
-/// milliseconds.
+/// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
 const LOCKED_RETRY_MS: i64 = 20;
 
 /// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns
-/// `PlanNotFound` if the plan does not exist, or another error if the plan's current status does not allow the step.
+/// `PlanNotFound` if the replay plan does not exist, or another error if its status does not allow `step`.
 pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value> {
     let actor = settings::actor()?;
     let Some(mut plan) = replay_plan::lock(settings::tenant()?, plan_id) else {
@@ -39,10 +38,9 @@ pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value>
     Ok(replay_plan::status(plan_id))
 }
 
-/// Replays a dead letter with an edited payload. If an approved replay plan contains the dead letter with this edited
-/// payload, marks the replay plan as done, or returns an error if the replay plan was changed after its approval.
-/// Returns `DeadLetterNotFound` if the dead letter does not exist. Also returns the errors of
-/// [`crate::broker::replay::replay`].
+/// Replays a dead letter with an edited payload. If a replay plan was approved for this repair, marks that plan as
+/// done. Returns an error if the replay plan was changed after its approval. Returns `DeadLetterNotFound` if the dead
+/// letter does not exist. Also returns the errors of [`crate::broker::replay::replay`].
 pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
     let (tenant, actor, hash) = (settings::tenant()?, settings::actor()?, payload_hash(payload.as_bytes()));
     // To avoid deadlocks, lock the replay plan before the dead letter, as all functions do.
@@ -82,8 +80,8 @@ pub struct Batch {
     pub wait_ms: Option<i64>,
 }
 
-/// Ends the replay plans that have expired, and replays the next batch of dead letters of the replay plan that has
-/// waited longest. If `tenant` is `None`, chooses from the replay plans of all tenants.
+/// Ends expired replay plans, and runs one batch of the plan that has waited longest. If `tenant` is `None`, chooses
+/// from the replay plans of all tenants.
 ///
 /// One transaction commits both the replayed messages and the progress of the replay plan, so no message is lost or
 /// replayed twice. Several sessions can run replay plans at the same time, because each session locks the plan that it
@@ -93,8 +91,7 @@ pub fn run_due_plan(tenant: Option<u128>) -> Batch {
     let due = replay_plan::lock_due(tenant, clock::now());
     let shortest_wait = if due.is_some() { 0 } else { LOCKED_RETRY_MS };
     let handled = due.map_or(0, run_batch);
-    // Round the waiting time up to whole milliseconds, because the caller would otherwise call this function in vain,
-    // before the next batch of dead letters is due.
+    // Round up to whole milliseconds, so that the caller does not wake before the next batch is due.
     let wait_ms = replay_plan::next_at(tenant).map(|at| ((at - clock::now() + 999) / 1000).max(shortest_wait));
     Batch { handled, wait_ms }
 }
@@ -107,8 +104,8 @@ pub fn end_expired_plans(tenant: Option<u128>) {
     }
 }
 
-/// Replays the next dead letters of a replay plan, or checks the result of the plan's canary (the first dead letters,
-/// which test the replay). Returns the number of dead letters that it has replayed or tried to replay.
+/// Replays the next batch of a replay plan, or checks the result of its canary. Returns the number of attempted
+/// replays.
 fn run_batch(mut plan: Plan) -> i32 {
     let now = clock::now();
     let actor = plan.started_by.clone().unwrap_or_default();

@@ -1,9 +1,8 @@
-//! Retention: deletes the oldest messages of partitions according to the options of their queue. A segment is a row
-//! with several messages, and retention deletes only whole segments.
+//! Retention: deletes the oldest messages of partitions according to the options of their queue. Retention deletes only
+//! whole segments.
 //!
-//! Also drops partitions without messages, so that users who have a partition for each customer or job do not have to
-//! drop these partitions themselves. If a client pushes to a dropped partition, the push creates a partition with the
-//! same name and a new id.
+//! Also drops empty partitions, so that they do not pile up in queues with a partition per customer or job. If a client
+//! pushes to a dropped partition, the push creates a partition with the same name and a new id.
 
 use crate::broker::find_message;
 use crate::broker::progress::{ReceivedMessages, start_of};
@@ -20,7 +19,7 @@ use crate::tables::{cursor, segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::transaction_hash;
 
-/// Maximum number of segments (rows with several messages) that one call of [`trim`] deletes from a partition.
+/// Maximum number of segments that one call of [`trim`] deletes from a partition.
 const MAX_SEGMENTS: usize = 10_000;
 
 #[derive(Default)]
@@ -37,9 +36,9 @@ pub enum EmptyPartition {
     Drop,
 }
 
-/// Deletes old messages according to the queue's retention options, in the partitions whose keys are above `after`.
-/// Stops at the time `until`, in microseconds since 2000-01-01 UTC, and returns the key of the last partition that it
-/// has handled. Returns `None` if the queue has no more partitions to handle.
+/// Deletes old messages according to the queue's retention options, in the partitions whose `pid` is above `after`.
+/// Stops at the time `until` (in microseconds since 2000-01-01 UTC), and returns the `pid` of the last finished
+/// partition. Returns `None` if the queue has no more partitions to handle.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -96,7 +95,7 @@ fn passed_by_all(
             of_parallel.or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed));
         let passed = match settled {
             Some(settled) => settled,
-            // Ignore a group that only pops from named partitions, and has never popped from this partition.
+            // Ignore an unregistered group that has never popped from this partition.
             None if !group.registered => continue,
             None => start_of(tables, group, partition)?,
         };
@@ -106,8 +105,8 @@ fn passed_by_all(
 }
 
 /// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
-/// still has a lease on messages that retention has deleted. Rows of consumer groups for the dropped partition, such as
-/// their cursors, remain until [`super::maintenance`] deletes them.
+/// still has a lease on messages that retention has deleted. The dropped partition's cursors and other per-group rows
+/// remain until [`super::maintenance`] deletes them.
 fn drop_empty(tables: &Tables, groups: &[Subscription], partition: &Partition) {
     let now = clock::now();
     let is_leased = |group: &Subscription| {

@@ -26,10 +26,10 @@ pub enum Target {
     Time(i64),
 }
 
-/// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In each
-/// partition in which the group is moved, ends the group's leases, and resets the delivery counts and failure counts of
-/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors (its positions
-/// in the partitions) in the order of partition keys. Returns the number of partitions in which the group was moved.
+/// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In the
+/// affected partitions, ends the group's leases and resets its delivery counts and failure counts. Creates the group if
+/// it does not exist. To avoid deadlocks, locks the group's cursors in order of `pid`. Returns the number of partitions
+/// in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
     let group = subscription::find(tables, queue.qid, group_name).unwrap_or_else(|| {
         subscription::lock_group(queue.qid, group_name);
@@ -80,7 +80,7 @@ fn move_all(tables: &Tables, queue: &Queue, group: &Subscription, target: Target
     }
 }
 
-/// What a call of [`seek`] would do.
+/// The predicted effect of a [`seek`].
 #[derive(Default)]
 pub struct Effect {
     /// Number of partitions in which [`seek`] would change which messages the group gets.
@@ -142,7 +142,7 @@ fn unsettled(
     Ok(vec![(committed + 1, stored.last)])
 }
 
-/// Returns the offset of the group's last settled message if [`seek`] moves the group to `target`.
+/// Returns the offset that the group's cursor would have after a seek to `target`.
 fn committed_after(tables: &Tables, pid: i64, target: Target, trimmed: i64, end: i64) -> i64 {
     match target {
         Target::End => end,
@@ -183,8 +183,8 @@ fn move_cursor(tables: &Tables, group: &Subscription, partition: &Partition, tar
     }
 }
 
-/// Changes the position at which a group starts to read partitions that it has not read yet, in all queues of the
-/// tenant. Returns the number of queues to which the group is subscribed.
+/// Calls [`set_start`] for the group in every queue of the tenant. Returns the number of queues to which the group is
+/// subscribed.
 pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
@@ -196,7 +196,7 @@ pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, 
     Ok(changed)
 }
 
-/// Changes the position at which a group starts to read partitions that it has not read yet, in one queue.
+/// Sets a group's start position in a queue, which applies to the partitions that the group has not read yet.
 fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) -> bool {
     subscription::lock_group(queue.qid, group_name);
     let Some(group) = subscription::find(tables, queue.qid, group_name) else { return false };

@@ -1,7 +1,6 @@
-//! Caches decoded segments (rows with consecutive messages) if a pop has delivered only a part of their messages, so
-//! that the next pop of this backend does not read and decompress the segments again. After a rollback, [`clear`] must
-//! empty the cache. If the cache kept its segments after a rollback, a pop could return messages that were rolled back,
-//! because a new segment can get the same offsets and the same time as a cached segment that was rolled back.
+//! Caches partly delivered segments, so that this backend's next pop does not read and decompress them again. After a
+//! rollback, [`clear`] must empty the cache. A stale cache could deliver rolled-back messages, because a new segment
+//! can have the same offsets and time as a rolled-back one.
 
 use crate::error::Result;
 use crate::tables::segment::{Head, Stored};
@@ -48,7 +47,7 @@ impl ClaimedSegment {
         }
     }
 
-    /// Returns an upper limit for the sum of the [`size`] of all messages in the segment. `raw` is the value that
+    /// Returns an upper bound for the total [`size`] of the segment's messages. `raw` is the value that
     /// [`ClaimedSegment::check`] has returned.
     pub fn counted_bytes(&self, raw: usize) -> usize {
         match &self.content {
@@ -86,8 +85,7 @@ impl ClaimedSegment {
 /// Number of bytes that [`size`] counts for the ids of a message.
 const ID_BYTES: usize = 64;
 
-/// Returns the size of a message in bytes (payload, headers, transaction id, producer and ids), which counts towards
-/// the limit of a pop.
+/// Returns a message's size as counted for a pop's byte limit: payload, headers, transaction id, producer and ids.
 pub fn size(frame: &Frame<'_>) -> usize {
     let texts = frame.transaction_id.map_or(0, str::len) + frame.producer.map_or(0, str::len);
     frame.payload.len() + frame.headers.map_or(0, <[u8]>::len) + texts + ID_BYTES

@@ -1,6 +1,5 @@
-//! Applies acknowledgments: finds the offsets of the acknowledged messages, computes the new state of the consumer
-//! group's cursor (its position and lease in the partition), and writes the cursor and any dead letter in the same
-//! transaction.
+//! Applies acknowledgments: finds the acknowledged messages, and updates the group's cursor. The cursor and any dead
+//! letter are written in the same transaction.
 
 pub mod parallel;
 
@@ -38,11 +37,9 @@ pub struct Ack<'a> {
 }
 
 impl Ack<'_> {
-    /// Returns `NonRetryable` if the client has reported a failure that a retry cannot solve, and otherwise the status
-    /// that the client has sent.
+    /// Returns the status that the client has sent, or `NonRetryable` for a failure that a retry cannot fix.
     fn effective_status(&self, rules: Option<&Rules>) -> Status {
-        // If a consumer reports a failure and asks for a delay before the next attempt, it wants to get the message
-        // again, so the failure is always retryable.
+        // A failure with a retry delay is always retryable, because the consumer has asked to get the message again.
         if self.status != Status::Failed || self.delay.is_some() {
             return self.status;
         }
@@ -116,8 +113,8 @@ pub fn acks(
     })
 }
 
-/// Returns the description of a failure for the message's dead letter. `at_once` is true if the kind of failure has
-/// made the message a dead letter, although it had retries left.
+/// Returns the description of a failure for the message's dead letter. `at_once` is true if the failure is final
+/// regardless of how many retries are left.
 fn failure_report(ack: Option<&Ack<'_>>, text: Option<&str>, at_once: bool) -> Reported {
     let said = read_report(ack.and_then(|ack| ack.reason), text);
     let reason = said.reason.as_deref().unwrap_or(if at_once { "fatal" } else { "retries_exhausted" });
@@ -132,14 +129,12 @@ pub fn refused(why: &'static str) -> AckResult {
 
 pub enum Reached {
     Held(Box<Held>),
-    /// Several consumers of the group can work on the partition at the same time, so acknowledgments lock only the rows
-    /// of the acknowledged messages in the table `delivery`, and not the group's cursor.
+    /// The partition is parallel, so acknowledgments lock deliveries instead of the group's cursor.
     Parallel(Box<(Partition, Queue, Subscription)>),
     Refused(&'static str),
 }
 
-/// Locks the cursor of a group in a partition (the row with the group's position), and waits if another transaction has
-/// locked it.
+/// Locks a group's cursor in a partition, waiting for other transactions if necessary.
 pub fn reach(tables: &Tables, tenant: u128, partition_id: u128, group: &str) -> Result<Reached> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else {
         return Ok(Reached::Refused(NO_PARTITION));
@@ -171,7 +166,7 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     Ok(completed + parallel::complete_lease(tables, tenant, lease)?)
 }
 
-/// A consumer group's cursor (its position and lease in a partition), which this transaction has locked.
+/// A cursor that this transaction has locked, with its partition, queue and group.
 pub struct Held {
     pub cursor: Cursor,
     pub partition: Partition,
@@ -204,8 +199,8 @@ struct Reported {
     code: Option<String>,
 }
 
-/// Maximum pause after a failure, in milliseconds: a hundred years. The pause doubles with each failure of a message,
-/// so the time at which the pause ends could overflow without `MAX_PAUSE`.
+/// Maximum pause after a failure, in milliseconds: a hundred years. The pause doubles with each failure, so its end
+/// time could overflow without a limit.
 const MAX_PAUSE: i64 = 100 * 365 * 86_400_000;
 
 /// A consumer group that acknowledges messages of a partition.
@@ -272,8 +267,7 @@ impl Consumer<'_> {
             _ if failure_counted => self.pause(&retries, cursor.retries, now),
             _ => None,
         };
-        // Delete only the delivery counts of settled messages. Messages that are not settled may also have been
-        // delivered before, so their delivery counts are still needed.
+        // Delete only the delivery counts of settled messages, because unsettled messages still need theirs.
         cursor.deliveries.advance(cursor.committed);
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
@@ -287,8 +281,8 @@ impl Consumer<'_> {
     /// number of failures of the message.
     fn pause(&self, retries: &retry::RetryTiming, failures: i32, now: i64) -> Option<i64> {
         let random = || {
-            // The random seed for the pause after a failure contains the process id, so that sessions that report a
-            // failure at the same time get pauses of different lengths.
+            // Put the process id into the random seed, so that sessions that fail at the same time get different
+            // pauses.
             let seed = format!("{now} {} {} {}", self.group.gid, self.partition.pid, std::process::id());
             (transaction_hash(&seed) >> 11) as f64 / (1u64 << 53) as f64
         };
@@ -296,8 +290,8 @@ impl Consumer<'_> {
         (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
     }
 
-    /// Finds the offsets of the acknowledged messages. Searches the leased messages first, and then all other messages,
-    /// so that the result can tell the client that a message is already settled.
+    /// Finds the offsets of the acknowledged messages. Searches the lease first, and then the whole partition, to
+    /// recognise messages that are already settled.
     fn resolve(&self, cursor: &Cursor, span: &Span<'_>, acks: &[Ack<'_>]) -> Result<Vec<Position>> {
         let after = span.committed;
         acks.iter()
@@ -306,10 +300,9 @@ impl Consumer<'_> {
                     return Ok(Position::Offset(offset));
                 }
                 let found = find_message::find(self.tables, self.partition.pid, ack.transaction_id)?;
-                // If the group has no lease on the partition, accept acknowledgments of all messages after the group's
-                // position. If the group has a lease, accept no acknowledgments of messages after the leased ones. A
-                // group with conflation gets only the newest message of a partition, and may also acknowledge the older
-                // messages that it has skipped.
+                // Without a lease, the group may acknowledge any message after its cursor. With a lease, the group may
+                // not acknowledge messages beyond the leased ones. With conflation, the group may also acknowledge the
+                // older messages that it has skipped.
                 let free = if cursor.lease.is_none() { i64::MAX } else { after };
                 let above = found.iter().map(|f| f.offset).find(|&o| o > cursor.committed && o <= free);
                 let below = found.iter().map(|f| f.offset).find(|&o| o <= cursor.committed);
@@ -319,12 +312,10 @@ impl Consumer<'_> {
     }
 }
 
-/// The offsets of leased messages in two maps: by message id if the producer has chosen no transaction id, and by the
-/// hash of the transaction id if the producer has chosen one.
+/// Two maps that find a leased message's offset: by message id, and by the hash of a producer's transaction id.
 type SpanMap = (HashMap<u128, i64>, HashMap<u64, Vec<i64>>);
 
-/// The segments (rows with several messages) that contain the messages of a lease, prepared for a search by transaction
-/// id.
+/// The segments that contain the messages of a lease, prepared for a search by transaction id.
 struct Span<'s> {
     committed: i64,
     end: i64,
@@ -438,8 +429,8 @@ pub fn in_span(tables: &Tables, cursor: &Cursor, group: &Subscription, transacti
         && find_message::find(tables, cursor.pid, transaction_id)?.iter().any(|f| superseded.contains(&f.offset)))
 }
 
-/// Returns the offset before the first delivered message of the cursor's lease. A group with conflation gets only the
-/// newest message of a partition, but its lease also covers the older messages that it skips.
+/// Returns the offset just before the first message that was delivered under the cursor's lease. With conflation, a
+/// lease also covers older messages that were not delivered.
 fn delivered_after(cursor: &Cursor, group: &Subscription) -> i64 {
     match &cursor.lease {
         Some(lease) if group.conflation => cursor.committed.max(lease.batch_end - 1),
@@ -462,9 +453,8 @@ fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<
             })?;
             Ok::<_, Error>(stored.last().is_some_and(|last| last.end() >= from))
         };
-        // If the segment that contains the offset `from` is cached, start reading at the segment's first offset. If no
-        // cached segment contains `from`, or if the cached segment no longer exists in the table, start reading at
-        // `from`.
+        // If the segment that contains the offset `from` is cached, start reading at the segment's first offset. Start
+        // at `from` if its segment is not cached, or was deleted after it was cached.
         let found = match segment_cache::base_of(pid, from) {
             Some(base) => walk(base)?,
             None => false,

@@ -1,4 +1,4 @@
-//! Finds the messages that were committed since an earlier call.
+//! Finds the messages that were committed since a client last asked, like `tail -f`.
 
 use crate::pg::index_scan::seen_transactions;
 use crate::pg::table::Tables;
@@ -9,26 +9,23 @@ use queen_core::seen_transactions::SeenTransactions;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// If a message was stored more than this number of microseconds before the previous call of [`committed_since`], the
-/// message is not new, even if its transaction has committed since that call. Without `MAX_TRANSACTION_TIME`, old
-/// messages could count as new when PostgreSQL uses the ids of their transactions again. PostgreSQL does not use a
-/// transaction id again within 24 hours.
+/// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds.
+/// Without an age limit, old messages could look new after PostgreSQL's XIDs wrap around. XIDs do not wrap around
+/// within 24 hours.
 const MAX_TRANSACTION_TIME: i64 = 24 * 3600 * 1_000_000;
 
-/// The newest messages that were committed since an earlier call.
+/// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {
     /// The partition id and the offset of each message.
     pub addresses: Vec<(u128, i64)>,
-    /// Number of messages that were committed since the previous call of [`committed_since`], but are missing in
-    /// `addresses`, which contains only the newest messages.
+    /// Number of new messages that were left out of `addresses` because of `max_rows`.
     pub skipped: i64,
-    /// The transactions that have ended by now: the argument `before` for the next call of [`committed_since`].
+    /// The transactions that have ended so far. Pass this value as `before` to the next call of [`committed_since`].
     pub seen: SeenTransactions,
 }
 
-/// Finds the messages of a queue, or of one of its partitions, whose transactions have ended since `before`. Returns
-/// only the newest `max_rows` messages. If `before` is `None`, returns the newest messages, no matter when they were
-/// committed.
+/// Finds the messages of a queue or partition that were committed after the snapshot `before`. Returns only the newest
+/// `max_rows` messages. If `before` is `None`, returns the newest messages, no matter when they were committed.
 pub fn committed_since(
     tables: &Tables,
     queue: &Queue,
@@ -43,8 +40,8 @@ pub fn committed_since(
         return NewMessages { addresses: Vec::new(), skipped: 0, seen: before.clone() };
     }
     let mut found = 0;
-    // A heap of the newest segments (rows with consecutive messages), with the oldest of them at the top of the heap.
-    // Each segment has at least one message, so the newest `max_rows` messages are in at most `max_rows` segments.
+    // A heap of the newest segments, with the oldest of them on top. Each segment has at least one message, so the
+    // newest `max_rows` messages are in at most `max_rows` segments.
     let mut newest = BinaryHeap::new();
     let mut read = |partition: &Partition| {
         let mut in_partition = 0;

@@ -2,9 +2,8 @@
 //!
 //! A timer is a row of `queen.timer` with one scheduled message. The queue does not contain the message before it is
 //! due, so a timer delays neither other messages nor retention. When the message is due, one transaction appends it to
-//! the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers, sidecars
-//! (queen's HTTP servers), `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their
-//! queues.
+//! the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers, sidecars,
+//! `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their queues.
 
 use crate::broker::append::append;
 use crate::broker::encryption::{self, Opener};
@@ -30,31 +29,27 @@ use std::time::Duration;
 const MAX_BATCH: usize = 1000;
 /// Maximum total size of the payloads that one transaction stores, in bytes.
 const MAX_BATCH_BYTES: i64 = 4 << 20;
-/// Maximum time to wait for a partition that another transaction has locked, before the scheduled messages for this
-/// partition are postponed.
+/// Maximum time to wait for a partition's lock before postponing its scheduled messages.
 const PARTITION_WAIT: Duration = Duration::from_millis(50);
 /// Maximum time until the next search for due timers.
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum time until the next search for due timers, if other sessions have locked all due timers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until the next search for due timers, if another session is already storing their messages.
+/// Time until the next search for due timers, if another session is already firing timers.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum and maximum pause after a failed attempt to append a due scheduled message to its queue, in microseconds.
-/// The pause is as long as the message is late: if a message should have been stored 5 seconds ago, queen tries again
-/// in 5 seconds.
+/// Minimum and maximum pause before retrying a timer whose append has failed, in microseconds. The pause grows with the
+/// timer's lateness: a timer that is 5 seconds late is retried after 5 seconds.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
-/// Minimum time between two full searches, which read all due timers, in microseconds. If a search for all due timers
-/// is slow, the next one starts later, so that a session spends at most a twentieth of its time on full searches.
+/// Minimum time between two full searches for due timers, in microseconds. The interval grows if full searches are
+/// slow, so that they take at most a twentieth of a session's time.
 const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
 
 thread_local! {
-    /// Two times: this session's next search reads only timers whose due time is not before the first time, and the
-    /// next full search runs at the second time.
+    /// The due time at which this session's next search for timers starts, and the time of its next full search.
     ///
-    /// Most searches skip the earliest due times, because the index may contain many deleted timers there, which VACUUM
-    /// cannot remove while another transaction holds an old snapshot. Full searches are still necessary, because a
-    /// search that skips early due times may miss a timer whose transaction has committed late.
+    /// Most searches skip the start of the index, where deleted timers pile up while an old snapshot blocks VACUUM.
+    /// Occasional full searches find the timers that were skipped because their transaction committed late.
     static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -197,8 +192,7 @@ fn apply_one(tables: &Tables, tenant: u128, operation: TimerOperation<'_>, produ
 /// messages may be due now.
 ///
 /// Only one session at a time stores scheduled messages, so that each partition gets its messages in the order of their
-/// due times. Each tenant gets an equal share of a batch of scheduled messages, so that many messages of one tenant do
-/// not delay those of the others.
+/// due times. Each tenant gets an equal share of a batch, so that one busy tenant does not delay the others.
 pub fn fire(tenant: Option<u128>) -> Duration {
     if !settings::fire_timers() {
         return MAX_INTERVAL;
@@ -238,9 +232,9 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     Duration::from_micros((next - now) as u64).min(longest)
 }
 
-/// Stores the messages of `timers`, which are sorted by destination. If one of the messages cannot be stored, stores
-/// the messages of each partition separately, so that a locked or damaged partition does not delay the messages for
-/// other partitions. Postpones all messages of a partition if one of them cannot be stored.
+/// Stores the messages of `timers`, which are sorted by destination. After a failure, retries each partition
+/// separately, so that a locked or damaged partition does not delay the others. Postpones all messages of a partition
+/// if one of them cannot be stored.
 fn store_or_postpone(timers: &[Timer]) {
     let Err(problem) = store(timers) else { return };
     let mut partitions = timers.chunk_by(|a, b| a.destination() == b.destination()).peekable();

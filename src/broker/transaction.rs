@@ -51,8 +51,8 @@ impl From<Error> for Undone {
     }
 }
 
-/// Runs the operations of a request in a subtransaction. Returns one result for each operation, in the order of the
-/// request, but the results for scheduled and cancelled messages come last.
+/// Runs the operations of a request in a subtransaction. Returns one result per operation: first pushes and
+/// acknowledgments in request order, then timer operations.
 pub fn run(
     tenant: u128,
     request: TransactionRequest<'_>,
@@ -73,7 +73,7 @@ fn run_operations(
 ) -> std::result::Result<Vec<Done>, Undone> {
     let tables = Tables::default();
     // The acknowledgments of each consumer group, with their positions in the request. The map is sorted by group name,
-    // because all transactions must lock the groups' cursors (positions in partitions) in this order.
+    // because all transactions must lock the groups' cursors in this order.
     let mut acks: BTreeMap<String, (Vec<usize>, Vec<AckItem>)> = BTreeMap::new();
     let (mut push_positions, mut pushes) = (Vec::new(), Vec::new());
     for (position, operation) in request.operations.into_iter().enumerate() {
@@ -140,10 +140,9 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
     Undone { reason: "ack_rejected", error }
 }
 
-/// Finds the lease for an acknowledgment without a lease id. Returns the consumer group's current lease on the
-/// partition if `required_leases` contains this lease, or if `required_leases` is empty and the message was processed
-/// successfully. If the group's current lease cannot be used, returns the only lease in `required_leases`, or `None` if
-/// the list is empty or contains different leases.
+/// Finds the lease for an acknowledgment without a lease id. Prefers the group's current lease on the partition, if
+/// `required_leases` contains it. If `required_leases` is empty, uses the current lease only to complete a message.
+/// Falls back to the lease in `required_leases` if that list names exactly one distinct lease.
 fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();
@@ -153,9 +152,8 @@ fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[
         cursor.live_lease(clock::now()).map(|lease| id::format(lease.id))
     };
     if let Some(current) = current() {
-        // If the request lists no leases, the group's current lease may belong to another consumer. Use another
-        // consumer's lease only to complete a message, and not to report a failure, because the other consumer may
-        // still process the message successfully.
+        // If the request lists no leases, the group's current lease may belong to another consumer. Never report a
+        // failure under another consumer's lease, because that consumer may still succeed.
         let may_be_meant = required_leases.is_empty() && item.status == Status::Completed;
         if may_be_meant || required_leases.contains(&current) {
             return Some(current);

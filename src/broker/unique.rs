@@ -1,4 +1,4 @@
-//! Finds the stored message that a push with the argument `unique_until` repeats.
+//! Detects duplicates for pushes with the argument `unique_until`.
 
 use crate::broker::find_message::{self, Found};
 use crate::broker::message::UniqueUntil;
@@ -15,7 +15,7 @@ use crate::tables::subscription::{self, Subscription};
 use crate::tables::transaction_id;
 use queen_core::segment::transaction_hash;
 
-/// How far a consumer group is with a message.
+/// The state of a message for one consumer group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Waiting,
@@ -37,8 +37,7 @@ pub enum Caller {
     },
 }
 
-/// Returns the stored message that prevents new messages from using the transaction id `wanted`, or `None` if a new
-/// message may use it.
+/// Returns the stored message that still reserves the transaction id `wanted`, or `None` if the id is free.
 pub fn original(
     tables: &Tables,
     queue: &Queue,
@@ -56,16 +55,15 @@ pub fn original(
         };
         let mut all = search(false)?;
         let is_started = |all: &[Progress]| all.iter().any(|&one| one != Progress::Waiting);
-        // A consumer that gets the message before this transaction has committed does not see the transaction's
-        // changes. So if no consumer has received the message yet, let no consumer receive it until this transaction
-        // has committed.
+        // The consumer of the original message must see this transaction's changes. If the original message is still
+        // undelivered, hold it back until this transaction commits.
         if until == UniqueUntil::Started && caller == (Caller::Append { commits: true }) && !is_started(&all) {
             all = search(true)?;
         }
         let is_settled = !all.is_empty() && all.iter().all(|&one| one == Progress::Settled);
         if is_settled && caller != Caller::Push {
-            // Delete the settled message's row in the table `transaction_id`, so that the search stays fast if many
-            // messages use the same transaction id.
+            // Remove the settled message from the table `transaction_id`, so that lookups stay fast when an id is
+            // reused often.
             transaction_id::delete(tables, partition.pid, transaction_hash(wanted), message.offset);
         }
         if !is_settled && (until == UniqueUntil::Settled || !is_started(&all)) {
@@ -75,8 +73,8 @@ pub fn original(
     Ok(None)
 }
 
-/// Returns how far the group is with the message at `offset`. Returns `None` if the group has only popped from other,
-/// named partitions, because it may never read this one. With `hold`, the group gets no more messages of the partition
+/// Returns the state of the message at `offset` for this group. Returns `None` if the group is unregistered and has not
+/// read this partition, because it may never do so. If `hold` is true, the group gets no more messages of the partition
 /// until this transaction ends.
 fn progress(
     tables: &Tables,

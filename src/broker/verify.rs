@@ -60,8 +60,8 @@ fn check_segments(
     segment::walk_all(tables, pid, |segment| {
         let base = Some(segment.base);
         if segment.base > expected {
-            // Search again for the missing offsets before reporting them, because retention may have deleted their
-            // segments, or other transactions may have committed the segments during the scan.
+            // Check a gap in the offsets again before reporting it, because segments may have been deleted or committed
+            // during the scan.
             let mut next = expected.max(segment::trimmed(tables, pid) + 1);
             segment::walk(tables, pid, next, segment.base - 1, |missed| {
                 next = missed.end() + 1;

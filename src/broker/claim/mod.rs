@@ -1,5 +1,5 @@
 //! Claims messages of one partition for a pop: selects the messages, and leases them to the consumer group.
-//! [`super::discover`] chooses the partition.
+//! [`super::choose_partitions`] chooses the partition.
 
 mod parallel;
 mod undeliverable;
@@ -25,17 +25,17 @@ use queen_core::id::lease_id;
 use std::cell::Cell;
 use undeliverable::{FiledCount, Next};
 
-/// Number of uncompressed bytes after which a pop decodes no further segment. The messages that a pop returns must fit
-/// into memory and, as JSON, into one value of at most 1 GB.
+/// Number of uncompressed bytes after which a pop decodes no further segment. A pop's result must fit into memory, and
+/// its JSON must not exceed PostgreSQL's limit of 1 GB per value.
 pub const POP_BYTES: usize = 64 << 20;
 
-/// The messages that a pop still wants to claim: their maximum number and size, and the kind of lease.
+/// How many more messages and bytes a pop may claim, and how it leases them.
 #[derive(Clone)]
 pub struct ClaimRequest {
     pub messages: i64,
     pub bytes: usize,
-    /// Whether the limit `bytes` applies to each message after the first one. If `exact_bytes` is false, the last
-    /// segment that the pop claims may exceed `bytes`.
+    /// Whether `bytes` is a strict limit, which only the pop's first message may exceed. If `exact_bytes` is false, the
+    /// last segment that the pop claims may exceed `bytes`.
     pub exact_bytes: bool,
     pub has_messages: bool,
     /// Whether the pop has left a message in the queue because the message exceeds the limit `bytes`.
@@ -89,11 +89,10 @@ pub struct Batch {
     pub last: i64,
     pub lease: Option<u128>,
     pub attempt: i32,
-    /// How often the first message of the batch has failed. The messages after the first one of a batch have never
-    /// failed.
+    /// How often the first message of the batch has failed. Only the first message of a batch can have failed before.
     pub failures: i32,
-    /// How often consumers have returned the first message of the batch without reporting a failure, which is only
-    /// counted in parallel partitions.
+    /// How often consumers have handed back the batch's first message without reporting a failure. Always 0 in an
+    /// ordered partition.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
     /// Uncompressed size of the segments that contain the claimed messages, in bytes.
@@ -102,8 +101,8 @@ pub struct Batch {
 
 pub enum Claim {
     Batch(Box<Batch>),
-    /// The pop has claimed messages of a parallel partition. All messages of a batch have failed equally often, and
-    /// were delivered equally often.
+    /// The pop has claimed messages of a parallel partition. Within each batch, all messages have the same failure
+    /// count and delivery count.
     Parallel {
         batches: Vec<Batch>,
         /// Whether the partition's delivery hint must stay, because the partition may have more messages for the group.
@@ -118,10 +117,10 @@ pub enum Claim {
 
 #[derive(Clone, Copy)]
 pub enum FoundBy<'a> {
-    /// The pop has found the partition with a delivery hint (a row that tells pops where messages are). If the pop
-    /// claims no messages, the caller of [`claim`] keeps, postpones or deletes [`DueHint::hint`].
+    /// A delivery hint has led the pop to the partition. If the pop claims no messages, the caller of [`claim`] decides
+    /// what happens to the delivery hint.
     Hint(&'a DueHint, IfLeased),
-    /// The client has named the partition, or a sweep (a check of all partitions) has found it.
+    /// The client has named the partition, or a sweep has found it.
     NameOrSweep,
 }
 
@@ -168,10 +167,9 @@ pub fn claim(
     }
 }
 
-/// Moves the cursor of a group past the messages that retention has deleted. Must be called before the caller deletes
-/// the delivery hint that leads the group's pops to the partition. If the caller deleted the delivery hint before the
-/// cursor is moved, an append that reads the old cursor at the same time could write no new delivery hint, so that pops
-/// would not find the appended messages. Returns whether the cursor was written.
+/// Moves the cursor of a group past the messages that retention has deleted. Call this function before deleting the
+/// partition's delivery hint. A concurrent append that sees the old cursor assumes that a delivery hint exists, so pops
+/// would miss its messages. Returns whether the cursor was written.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
     // If the group has no stored cursor yet, write the cursor.
@@ -201,8 +199,7 @@ impl Claiming<'_> {
         if let Some(time) = cursor.busy_until(now) {
             return Ok(Claim::NotBefore(time));
         }
-        // The lease has expired, but this transaction created it and still locks the cursor, so it may acknowledge the
-        // messages.
+        // This transaction's own lease has expired, but stays usable because the transaction still locks the cursor.
         if cursor.is_own_lease() {
             return Ok(Claim::Busy);
         }
@@ -227,8 +224,7 @@ impl Claiming<'_> {
             None
         } else {
             let seconds = request.lease_seconds.unwrap_or(queue.options.lease_time);
-            // Move the cursor to the offset before the first leased message, because retention may have deleted
-            // messages between the old cursor and this message.
+            // Move the cursor to just before the first leased message, past any messages that retention has deleted.
             cursor.committed = leased_after;
             let expires_at = now + i64::from(seconds) * 1_000_000;
             let id = request.lease(group.gid, partition.pid, now);
@@ -291,8 +287,7 @@ impl Claiming<'_> {
         }
     }
 
-    /// Writes the cursor of a pop that delivers no message, because it has turned all available messages into dead
-    /// letters.
+    /// Stores the cursor after a pop has created dead letters, but delivered no messages.
     fn write_without_batch(&self, cursor: &mut Cursor, nothing: &Claim) {
         let hinted_at = cursor.hinted_at();
         cursor.lease = None;
@@ -323,10 +318,10 @@ struct Messages {
     /// First offset of the messages to deliver.
     first: i64,
     last: i64,
-    /// The lease covers all messages after this offset, up to `last`. If the group conflates (gets only the newest
-    /// message), the lease also covers the older messages, which the group skips.
+    /// The lease covers all messages after this offset, up to `last`. With conflation, the lease also covers the older
+    /// messages that the group skips.
     leased_after: i64,
-    /// Time at which the oldest message that the lease covers was stored.
+    /// Time at which the oldest leased message was stored.
     written_at: i64,
 }
 
@@ -347,8 +342,8 @@ impl PartitionReader<'_> {
         let mut cut = i64::MAX;
         segment::walk_heads(tables, pid, from, from.saturating_add(request.messages - 1), |head, load| {
             let visible = head.created_at + delay;
-            // If the queue has no delay, a segment with a time in the future only shows that the clock was set back, so
-            // deliver it.
+            // If the queue has no delay, deliver even a segment that is dated in the future because the clock was set
+            // back.
             if delay > 0 && visible > now {
                 later = Some(visible);
                 return Ok(false);
@@ -391,8 +386,7 @@ impl PartitionReader<'_> {
         let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
             return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
         };
-        // Use the higher one of the offsets `from` and `oldest.base`, because the first segment may begin before the
-        // cursor, or after it if retention has deleted messages.
+        // The first segment may begin before `from`, or after `from` if retention has deleted messages.
         let first = from.max(oldest.base);
         let last = newest.end.min(first + request.messages - 1).min(cut);
         let written_at = oldest.created_at;

@@ -1,11 +1,10 @@
 //! Claims messages from a parallel partition, whose messages any number of consumers of a group can process at the same
 //! time.
 //!
-//! A consumer group's cursor in a partition that several of its consumers share ([`parallel_cursor`]) stores which
-//! messages the group has received, not which messages it has acknowledged. A pop does not wait for other transactions
-//! that have received messages from the partition: see [`queen_core::parallel::Received`]. For each message that a
-//! consumer has received, the table `delivery` has a row until the message is acknowledged or becomes a dead letter. If
-//! the consumer fails, returns the message or loses the lease, a later pop delivers the message again.
+//! In a parallel partition, a group's cursor ([`parallel_cursor`]) tracks received messages, not acknowledged ones. A
+//! pop does not wait for other transactions that have received messages from the partition: see
+//! [`queen_core::parallel::Received`]. A received message stays in the table `delivery` until it is settled. If the
+//! consumer fails, returns the message or loses the lease, a later pop delivers the message again.
 
 use super::{Batch, Claim, ClaimRequest, Claiming, Deliverable, FiledCount, FoundBy, Messages, start_of};
 use crate::broker::delivery_hints;
@@ -24,11 +23,10 @@ use crate::tables::{parallel_cursor, segment};
 use queen_core::delivery_counts::DeliveryCounts;
 use queen_core::parallel::{Received, Writer};
 
-/// Time after which pops try again to redeliver a message whose segment (the row that stores it) is damaged, in
-/// microseconds.
+/// Time until pops retry a redelivery that failed because of a damaged segment, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 
-/// Claims the messages that a consumer group can get now from a partition that several of its consumers share.
+/// Claims the messages that a consumer group can get now from a parallel partition.
 pub(super) fn claim(claiming: &Claiming<'_>) -> Result<Claim> {
     let (gid, pid) = (claiming.group.gid, claiming.partition.pid);
     if !share(Creation::MoveParallelCursor(gid, pid), IfLocked::Skip) {
@@ -62,15 +60,12 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     Ok(pop.end())
 }
 
-/// Maximum number of rows that [`settle_unreceived`] writes to the table `delivery` for the messages before the settled
-/// one. Each row of the table `delivery` contains the offsets of consecutive messages, and a consumer locks a whole row
-/// until its transaction ends. With 100 rows, at most 100 consumers at the same time can process the messages that come
-/// before the message that [`settle_unreceived`] settles.
+/// Maximum number of deliveries into which [`settle_unreceived`] splits the messages that it passes over. A consumer
+/// locks a whole delivery until its transaction ends, so 100 deliveries can keep at most 100 consumers busy.
 const MAX_EARLIER_ROWS: i64 = 100;
 
-/// Settles a message that no consumer of the group has received. Stores the unreceived messages with lower offsets than
-/// `offset` in the table `delivery`, from which later pops deliver them. Returns `false` if the group has already
-/// received the message.
+/// Settles a message that no consumer of the group has received. Creates deliveries for the unreceived messages before
+/// `offset`, so that later pops still get them. Returns `false` if the group has already received the message.
 pub fn settle_unreceived(
     tables: &Tables,
     queue: &Queue,
@@ -118,8 +113,7 @@ struct ParallelPop<'a> {
     replaced: Vec<Tid>,
     batches: Vec<Batch>,
     filed: FiledCount,
-    /// Whether the next pop may find messages in this partition, for example because another transaction that has
-    /// received messages may still roll back.
+    /// Whether the next pop may find messages in this partition, for example because a concurrent pop may roll back.
     may_have_more: bool,
     /// Time at which the next new message can be delivered, or `None` if no new message is delayed.
     not_before: Option<i64>,
@@ -127,8 +121,8 @@ struct ParallelPop<'a> {
 
 impl<'a> ParallelPop<'a> {
     /// Reads the group's cursor. If a transaction that received messages was rolled back, makes these messages
-    /// available again. Returns `None` if another transaction has locked the group's row in `cursor`, the table for
-    /// partitions that only one consumer of a group at a time can use.
+    /// available again. Returns `None` if the group has no row in `parallel_cursor` yet, and another transaction has
+    /// locked its row in `cursor`.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -167,8 +161,7 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // A consumer leased the whole partition before the queue's option `parallel` was changed, and this lease has
-        // not ended yet.
+        // If a lease remains from the time when the partition was ordered, convert the lease to a delivery.
         if let Some(cursor) = ordered
             && let Some(lease) = cursor.live_lease(now)
         {
@@ -229,9 +222,8 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Treat messages that retention has deleted as received. If deleted messages did not count as received,
-                // the group would seem to have messages left to read, so a later push could write no delivery hint (a
-                // row that says where the group may find messages), and pops would not find the pushed message.
+                // Treat messages that retention has deleted as received. If the group seemed to have unread messages,
+                // the next push would write no delivery hint, and pops would miss its message.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
             // Deliver the messages before a damaged segment, and leave the segment to the next pop, which reports the
@@ -249,7 +241,8 @@ impl<'a> ParallelPop<'a> {
         let due = delivery::due(tables, group.gid, partition.pid, self.now, limit);
         self.may_have_more |= due.more;
         for delivery in due.deliveries {
-            // After an expired lease, deliver each message alone, because one of the messages may crash its consumer.
+            // After a lease has expired, redeliver its messages one at a time, because one of them may have crashed the
+            // consumer.
             let has_expired = delivery.lease.is_some();
             let must_wait = self.is_complete() || (has_expired && !self.batches.is_empty());
             if must_wait || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {
@@ -303,8 +296,7 @@ impl<'a> ParallelPop<'a> {
     }
 
     /// Adds messages to the result of this pop. Creates a lease for the delivered messages, unless the pop acknowledges
-    /// them itself. `state` contains how often the messages in `found` were delivered before this pop, and how often
-    /// they have failed.
+    /// them itself. `state` contains the delivery count and failure count that the messages had before this pop.
     fn add(&mut self, found: Messages, state: Delivery) {
         let Claiming { tables, queue, partition, group, request, .. } = *self.claiming;
         let Messages { segments, bytes, first, last, .. } = found;
@@ -339,14 +331,13 @@ impl<'a> ParallelPop<'a> {
     fn end(mut self) -> Claim {
         let Claiming { tables, partition, group, .. } = *self.claiming;
         let has_taken = self.after.taken.iter().any(|taken| taken.row == self.after.row);
-        // Write the cursor of a new group even if the pop has found no messages, because appends may write no delivery
-        // hint (a row that tells pops where messages are) for a group without a cursor.
+        // Write a new group's cursor even if the pop found nothing, because appends may omit delivery hints for a group
+        // without a cursor.
         if has_taken || self.is_new {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);
         }
-        // Read the partition's last offset only after writing the cursor. If an append runs at the same time as this
-        // pop, at least one of the two notices that the group needs a delivery hint (a row that tells pops where
-        // messages are) for the new messages: see `broker/delivery_hints.rs`.
+        // Read the partition's last offset only after writing the cursor, so that either this pop or a concurrent
+        // append notices that a delivery hint is needed (see `broker/delivery_hints.rs`).
         let has_new = segment::tail(tables, partition.pid, Visibility::IncludingUncommitted).offset > self.after.upto;
         let others_may_roll_back = self.after.taken.iter().any(|taken| taken.row != self.after.row);
         self.may_have_more |= others_may_roll_back || (has_new && self.not_before.is_none());

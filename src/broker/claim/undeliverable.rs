@@ -43,8 +43,8 @@ enum Cause {
     Deliveries(i32),
 }
 
-/// Returns whether some of the messages may be undeliverable. If messages have no deadlines (queue option `deadlines`),
-/// checks only how often the first message was delivered, because no later message was delivered more often.
+/// Returns whether some of the messages may be undeliverable. Without the queue option `deadlines`, checks only the
+/// first message, because it has the highest delivery count.
 pub(super) fn is_possible(options: &QueueOptions, cursor: &Cursor, found: &Messages) -> bool {
     options.deadlines
         || (options.max_deliveries > 0 && cursor.deliveries.attempts_of(found.first) >= options.max_deliveries)
@@ -55,9 +55,8 @@ impl Claiming<'_> {
     /// `cursor` past them in memory. Also shortens `found` so that it ends before the next undeliverable message, which
     /// the next pop handles.
     ///
-    /// If the consumer group conflates, which means that it gets only the newest message of each partition, `found`
-    /// contains only that message. If the newest message of a partition becomes a dead letter, a group that gets only
-    /// newest messages also skips all older messages of the partition.
+    /// With conflation, `found` contains only the newest message, and turning it into a dead letter also skips all
+    /// older ones.
     pub(super) fn file_undeliverable(
         &self,
         cursor: &mut Cursor,

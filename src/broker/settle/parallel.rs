@@ -18,11 +18,10 @@ use queen_core::parallel::{Verdict, judge, without};
 use queen_core::retry::RetryTiming;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies acknowledgments that all have the lease id `lease`, or no lease id if `lease` is `None`.
+/// Applies acknowledgments that share the same optional lease id.
 pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
     loop {
-        // Try again if another transaction has changed rows of the table `delivery` while this transaction was waiting
-        // to lock them.
+        // Try again if another transaction changed the deliveries before this transaction could lock them.
         if let Some(results) = try_acks(consumer, lease, acks)? {
             return Ok(results);
         }
@@ -42,8 +41,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     }
     let stored = stored(tables, &leased)?;
     let spans = spans(&leased, &stored, acks.len())?;
-    // For each delivery in `leased`: the offsets of the acknowledged messages, each with the index of its
-    // acknowledgment in `acks`.
+    // For each delivery in `leased`, maps the acknowledged offsets to indexes in `acks`.
     let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
     for (n, ack) in acks.iter().enumerate() {
@@ -100,7 +98,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
 }
 
-/// For each row in `deliveries`, reads the segments that contain the row's messages.
+/// Reads the segments that contain the messages of each delivery.
 fn stored(tables: &Tables, deliveries: &[Delivery]) -> Result<Vec<Vec<Stored>>> {
     deliveries.iter().map(|one| span_segments(tables, one.pid, one.first - 1, one.last)).collect()
 }
@@ -121,7 +119,7 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>
 }
 
 impl Consumer<'_> {
-    /// Applies the acknowledgment of one message. The caller removes the acknowledged message from the row `delivery`.
+    /// Applies the acknowledgment of one message. The caller removes the acknowledged message from its delivery.
     fn settle_one(
         &self,
         delivery: &Delivery,
@@ -146,8 +144,8 @@ impl Consumer<'_> {
         match verdict {
             Verdict::Completed | Verdict::Dropped => {}
             Verdict::Deferred => {
-                // If a consumer returns a message, do not count this delivery towards the option maxDeliveries, which
-                // is for messages that crash their consumers.
+                // The consumer has handed the message back, so do not count this attempt towards `maxDeliveries`, which
+                // is meant for crashes.
                 let (deferrals, attempts) = (delivery.deferrals.saturating_add(1), delivery.attempts.saturating_sub(1));
                 self.deliver_again(&Delivery { due_at: delayed.unwrap_or(now), deferrals, attempts, ..again }, now);
             }
@@ -183,8 +181,7 @@ impl Consumer<'_> {
         Ok(verdict)
     }
 
-    /// Wakes consumers that wait because the group has reached its limit of messages that it processes at the same
-    /// time.
+    /// Wakes consumers that are waiting because of a concurrency limit.
     fn wake_others(&self) {
         if self.queue.options.concurrency > 0 || self.queue.options.partition_concurrency > 0 {
             transaction::wake_consumers(self.queue.qid);
@@ -217,9 +214,9 @@ impl Consumer<'_> {
     }
 }
 
-/// Locks the rows of a lease in the table `delivery`, and calls `change` with each of them. Skips deliveries of other
-/// tenants, and deliveries whose lease has ended. Returns the deliveries of the lease. With [`IfLocked::Skip`], also
-/// returns deliveries that other transactions have locked, but does not call `change` with them.
+/// Locks the deliveries of a lease, and calls `change` with each of them. Skips deliveries of other tenants, and
+/// deliveries whose lease has ended. Returns the deliveries of the lease. With [`IfLocked::Skip`], also returns
+/// deliveries that other transactions have locked, but does not call `change` with them.
 fn change_lease(
     tables: &Tables,
     tenant: u128,
@@ -269,8 +266,8 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
     Ok(completed.iter().map(Delivery::messages).sum())
 }
 
-/// Completes one message of a delivery. If another transaction has locked the row `delivery`, waits until that
-/// transaction ends, and returns `false` if it has changed or deleted the row.
+/// Completes one message of a delivery. Waits if another transaction has locked the delivery. Returns `false` if the
+/// delivery was changed or deleted in the meantime.
 pub fn complete_one(tables: &Tables, delivery: &Delivery, offset: i64) -> bool {
     if delivery::lock(tables, delivery, IfLocked::Wait) != Lock::Held {
         return false;
@@ -295,8 +292,8 @@ pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> 
 }
 
 /// Extends a lease so that it ends at `end` or later. Returns the deliveries of the lease. Does not wait for
-/// transactions that are acknowledging messages of the lease, because their consumers may keep them open for long. No
-/// other consumer gets a message while a transaction that acknowledges the message is open.
+/// transactions that are acknowledging messages of the lease, because they may stay open for a long time. No other
+/// consumer gets a message while a transaction that acknowledges the message is open.
 pub fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
     change_lease(tables, tenant, lease, IfLocked::Skip, |delivery, consumer| {
         if end > delivery.due_at {
@@ -315,8 +312,7 @@ fn partitions(deliveries: &[Delivery]) -> i64 {
     deliveries.iter().map(|delivery| (delivery.gid, delivery.pid)).collect::<BTreeSet<_>>().len() as i64
 }
 
-/// Returns an entry for each consumer group and partition in which the lease has messages, with the value `true` if one
-/// of these messages has the transaction id.
+/// Returns, for each `(gid, pid)` in the lease, whether a leased message there has this transaction id.
 pub fn find_in_lease(tables: &Tables, lease: u128, transaction_id: &str) -> Result<BTreeMap<(i64, i64), bool>> {
     let deliveries = delivery::of_lease(tables, lease);
     let stored = stored(tables, &deliveries)?;
