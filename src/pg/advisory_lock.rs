@@ -17,38 +17,33 @@ pub enum Creation {
     /// All partitions of a queue, identified by the queue's key. A transaction takes a shared lock to create a
     /// partition, and an exclusive lock to drop the queue.
     Partitions(i64),
-    /// The right to assign a key to a new partition of a queue. A transaction releases the lock `PartitionKey` after it
-    /// has inserted the partition's row.
+    /// The right to assign a `pid` to a new partition of a queue. A transaction releases the lock `PartitionKey` after
+    /// it has inserted the partition's row.
     PartitionKey(i64),
-    /// The right to create the cursor (the read position) of a group in a partition, identified by the keys of the
-    /// group and the partition.
+    /// The right to create a cursor, identified by `gid` and `pid`.
     Cursor(i64, i64),
-    /// The parallel cursor (which messages a group has received from a partition that several consumers share),
-    /// identified by the keys of the group and the partition. A pop takes this lock only while the pop chooses
-    /// messages, not until its transaction ends.
+    /// A group's cursor in a parallel partition, identified by `gid` and `pid`. A pop holds this lock only while it
+    /// claims messages, not until its transaction ends.
     ParallelCursor(i64, i64),
-    /// The right to move or delete a [parallel cursor](Self::ParallelCursor), identified by the keys of the group and
-    /// the partition. A transaction that moves a group to another position, or drops the group, takes this lock
-    /// exclusively until the transaction ends. A pop takes this lock in shared mode while it chooses messages, so that
-    /// no other transaction moves the group to another position in the meantime.
+    /// The right to move or delete a [cursor in a parallel partition](Self::ParallelCursor), identified by `gid` and
+    /// `pid`. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this lock
+    /// in shared mode while it claims messages, to keep out concurrent seeks.
     MoveParallelCursor(i64, i64),
-    /// The right to choose messages for the consumer group with this key, if the queue limits how many messages the
-    /// group processes at the same time. A pop takes this lock only while it chooses messages, not until its
-    /// transaction ends.
+    /// The right to claim messages for a group that has a concurrency limit, identified by `gid`. A pop holds this lock
+    /// only while it claims messages, not until its transaction ends.
     Concurrency(i64),
     /// All consumer groups of a queue, identified by the queue's key. A transaction takes a shared lock to add or
     /// change a group, and an exclusive lock to drop the queue.
     Groups(i64),
     /// One consumer group, identified by the queue's key and the hash of the group's name.
     Group(i64, u64),
-    /// The right to count the recent dead letters of the consumer group with this key, which only one transaction at a
-    /// time may do.
+    /// The exclusive right to count a group's recent dead letters, identified by `gid`.
     Count(i64),
-    /// The right to run maintenance, which only one session at a time may do.
+    /// The exclusive right to run maintenance.
     Maintenance,
-    /// The right to append due scheduled messages to their queues, which only one session at a time may do.
+    /// The exclusive right to append due scheduled messages to their queues.
     Timers,
-    /// The right to merge the table rows that count dead letters, which only one session at a time may do.
+    /// The exclusive right to merge the rows that count dead letters.
     Tally,
 }
 

@@ -3,21 +3,20 @@
 //! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
 //! message to other sessions: it writes the message to shared memory. Shared appends let one commit store the messages
 //! of many producers, which would otherwise commit one after the other. The session that locks the partition next takes
-//! the offered messages from shared memory, and writes them together with its own messages. When a transaction that
-//! stores messages of other sessions ends, these sessions learn whether the transaction has committed. If another
-//! session has stored a message, the session that pushed the message waits until the other session's commit is as
-//! durable as the pushing session's `synchronous_commit` demands.
+//! the offered messages from shared memory, and writes them together with its own messages. When the appending
+//! transaction ends, it tells the waiting sessions whether it has committed. Each session in a shared append then waits
+//! until the commit is as durable as its own `synchronous_commit` demands.
 //!
-//! - A session offers a message only if its transaction has written nothing else, because another session could
-//!   otherwise store the message although the offering transaction is rolled back.
-//! - A transaction stores messages of other sessions only when it is about to commit. If the commit of a transaction
-//!   with messages of other sessions fails, the other sessions must store their messages themselves.
-//! - A session stores another session's message only if its own `synchronous_commit` is at least as strict as that of
-//!   the other session, because consumers could otherwise see a message that a crash can still lose.
+//! - A transaction offers a message for a shared append only if it has written nothing else, because its rollback could
+//!   not undo the append.
+//! - A transaction stores messages of other sessions only when it is about to commit. If a shared append fails to
+//!   commit, each waiting session stores its own message.
+//! - A shared append leaves out sessions whose `synchronous_commit` is stricter than the appending session's. With a
+//!   weaker `synchronous_commit`, consumers could see a message that a crash can still lose.
 //! - Sessions can offer messages only through shared memory, so `shared_preload_libraries` must contain queen. Without
 //!   shared memory, every session waits for the partition's lock.
 //!
-//! The states of a message that a session offers to other sessions, so that one of them stores it:
+//! The states of a message that is offered for a shared append:
 //!
 //! ```text
 //! FREE ──offer──► WAITING ──take──► TAKEN ──commit──► DONE ──► FREE
@@ -33,11 +32,10 @@ use pgrx::pg_sys;
 use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Maximum size of the payload of a message that one session can store for another session, in bytes.
+/// Maximum size of a payload that is offered for a shared append, in bytes.
 pub const MAX_OFFERED_BYTES: usize = 4096 - 48;
 const MAX_OFFERS_PER_APPEND: usize = 128;
-/// How long a session waits for another session to store its message, before it waits for the partition's lock instead,
-/// in milliseconds.
+/// How long a session waits for a shared append before it waits for the partition's lock instead, in milliseconds.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;
@@ -46,15 +44,14 @@ const DONE: u64 = 3;
 const RETURNED: u64 = 4;
 const STATE: u64 = 7;
 
-/// A message in shared memory that another session may store in place of the session that pushed it. The session that
-/// pushed the message fills its `Slot` before it sets the message's state to `WAITING`, and other sessions read the
-/// `Slot` only after they have seen this state.
+/// The shared memory in which a session offers one message for a shared append. A session fills its `Slot` before it
+/// sets the state to `WAITING`, and other sessions read the `Slot` only after seeing that state.
 #[repr(C)]
 struct Slot {
     id: UnsafeCell<u128>,
     pid: AtomicI64,
     database: AtomicU32,
-    /// The offering session's `synchronous_commit`.
+    /// The `synchronous_commit` of the session that pushed the message.
     level: AtomicI32,
     offset: AtomicI64,
     /// The WAL position after the commit record of the transaction that has stored the message.
@@ -65,10 +62,10 @@ struct Slot {
 
 #[derive(Clone, Copy)]
 struct Shared {
-    /// Number of messages in shared memory that no other session has started to store.
+    /// Number of messages that are waiting for a shared append.
     waiting: &'static AtomicU32,
-    /// For each backend: the state of the message that other sessions may store for the backend, and a hash of the
-    /// message's partition. 0 if the backend has no message in shared memory.
+    /// One entry per backend, with the state of its offered message and a hash of the target partition. A backend's
+    /// entry is 0 if it offers no message.
     heads: &'static [AtomicU64],
     slots: *const Slot,
 }
@@ -114,9 +111,8 @@ fn level() -> i32 {
     unsafe { pg_sys::synchronous_commit }
 }
 
-/// Returns a 61-bit hash of a partition. An entry of `heads` consists of a partition's 61-bit hash and 3 bits for the
-/// state of a message that one session offers to others. Two partitions can have the same hash, so a message's [`Slot`]
-/// in shared memory also contains the partition's key.
+/// Returns a 61-bit hash of a partition. The lowest 3 bits are zero, because the entries of `heads` store a state in
+/// them. Hashes can collide, so each [`Slot`] also contains the `pid`.
 fn tag(pid: i64) -> u64 {
     (u64::from(database::current().to_u32()) << 32 ^ pid as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !STATE
 }
@@ -135,8 +131,8 @@ pub enum Offer {
     Wait,
 }
 
-/// A message of this session that waits in shared memory until another session stores it. If an error drops a
-/// `PublishedOffer`, its message is withdrawn, because a failed push must not be stored.
+/// A message of this session that waits in shared memory until another session stores it. Dropping a `PublishedOffer`
+/// withdraws its message, so that a failed push is not stored.
 struct PublishedOffer<'s> {
     shared: &'s Shared,
     head: &'s AtomicU64,
@@ -163,8 +159,7 @@ impl Drop for PublishedOffer<'_> {
     fn drop(&mut self) {
         while self.head.load(SeqCst) != 0 && !self.withdraw() {
             match self.state() {
-                // If another session has already taken this session's message in order to store it, wait until the
-                // other session has committed the message or returned it.
+                // Another session is already storing the message, so wait until that session commits or rolls back.
                 TAKEN | WAITING => std::thread::yield_now(),
                 _ => self.head.store(0, SeqCst),
             }
@@ -196,15 +191,13 @@ pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> L
         match published.state() {
             DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
             RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
-            // Wait for the commit of the session that has taken the message. Ignore cancel requests while another
-            // session commits this session's message, because a cancelled push must store nothing, but that commit can
-            // no longer be stopped.
+            // Wait for the commit of the session that is storing the message. Ignore cancel requests, because a
+            // cancelled push must store nothing, and the shared append can no longer be stopped.
             TAKEN if locked => std::hint::spin_loop(),
             TAKEN => wait_latch(10),
-            // No other session has started to store this session's message yet. A session that unlocks the partition
-            // calls `wake_next`, which wakes one of the sessions that wait to store a message in the partition. If
-            // `wake_next` does not find this session's message in shared memory, the partition was unlocked before this
-            // session wrote the message there, so `try_lock` succeeds.
+            // No other session has started to store this session's message yet. When a partition is unlocked,
+            // `wake_next` wakes one of the sessions that wait for it. No wake-up is lost: if the partition was unlocked
+            // before this session began to wait, `try_lock` succeeds.
             _ => match try_lock() {
                 Lock::Held if published.withdraw() => return Offer::Locked,
                 Lock::Held => locked = true,
@@ -230,14 +223,13 @@ pub struct Taken {
     pub payload: Vec<u8>,
 }
 
-/// Returns whether any session has put a message for any partition into shared memory, so that another session stores
-/// it.
+/// Returns whether any message is waiting for a shared append, in any partition.
 pub fn any() -> bool {
     shared().is_some_and(|s| s.waiting.load(SeqCst) > 0)
 }
 
-/// Takes messages for a partition from other sessions, so that the caller's transaction stores them. The caller's
-/// transaction must have locked the partition, and must be about to commit.
+/// Takes over the messages that other sessions offer for a shared append to this partition. The caller's transaction
+/// must have locked the partition, and must be about to commit.
 pub fn take(pid: i64) -> Vec<Taken> {
     let Some(s) = shared() else { return Vec::new() };
     let mut taken = Vec::new();
@@ -258,8 +250,8 @@ pub fn take(pid: i64) -> Vec<Taken> {
             }
             s.waiting.fetch_sub(1, SeqCst);
             let length = (slot.length.load(SeqCst) as usize).min(MAX_OFFERED_BYTES);
-            // SAFETY: the session that pushed the message filled this `Slot` before the message's state became
-            // `WAITING`, and does not change the `Slot` while the state is `TAKEN`.
+            // SAFETY: a session fills its `Slot` before the state becomes `WAITING`, and does not change it while the
+            // state is `TAKEN`.
             let (id, payload) = unsafe { (*slot.id.get(), (&*slot.payload.get())[..length].to_vec()) };
             taken.push(Taken { slot: n, id, payload });
         }
@@ -279,8 +271,7 @@ impl Taken {
     }
 }
 
-/// Tells the sessions that have pushed the messages in `written` whether this transaction, which has stored the
-/// messages for them, has committed.
+/// Tells the sessions that wait for this shared append whether it has committed.
 pub fn finish(written: &[Written], committed: bool) {
     let Some(s) = shared() else { return };
     for w in written {
@@ -294,8 +285,8 @@ pub fn finish(written: &[Written], committed: bool) {
     }
 }
 
-/// Wakes, for each partition in `partitions`, one session that waits to store a message in the partition. Called when a
-/// transaction that had locked `partitions` has ended.
+/// Wakes one waiting producer for each of `partitions`. Called when a transaction that had locked `partitions` has
+/// ended.
 pub fn wake_next(partitions: &[i64]) {
     let Some(s) = shared() else { return };
     if s.waiting.load(SeqCst) == 0 {

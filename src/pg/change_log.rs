@@ -1,12 +1,12 @@
-//! The change log: a ring buffer in shared memory with the keys of the queues that have changed last. Queen's HTTP
-//! server (the sidecar) reads the change log to learn which queues may have new messages.
+//! The change log: a ring buffer in shared memory that lists the most recently changed queues. The sidecar reads the
+//! change log to learn which queues may have new messages.
 //!
 //! A commit writes one numbered entry to the change log for each queue that the transaction has changed. Sessions write
-//! and read the change log without locks. If a slow reader of the change log has missed entries, because newer entries
-//! have overwritten them, it reports that any queue may have changed.
+//! and read the change log without locks. If change log entries are overwritten before a reader gets to them, the
+//! reader reports that any queue may have changed.
 //!
-//! The ring buffer while new entries (lap 2) overwrite the oldest ones (lap 1). Each entry of the change log contains a
-//! database's oid (`db`) and a queue's key (`qid`), and `next` is the number of the next entry:
+//! The diagram shows the ring buffer while its second pass (lap 2) overwrites the first (lap 1). In the diagram, `db`
+//! is a database's oid, and `next` is the number of the next entry to write:
 //!
 //! ```text
 //!        lap 2                lap 1
@@ -14,9 +14,8 @@
 //!                         └ next
 //! ```
 //!
-//! An entry of the change log consists of two 64-bit words, which both contain the lap (how often the ring buffer was
-//! filled), so that a reader detects half-written and overwritten entries. Commits write nothing to the change log
-//! until the first session has started to read it.
+//! Both 64-bit words of a change log entry contain the ring buffer's lap number, so that readers detect half-written
+//! and overwritten entries. Commits write nothing to the change log until the first session has started to read it.
 #![allow(unsafe_code)]
 
 use super::database;
@@ -24,45 +23,41 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Number of counters for sleeping readers, which are sessions that wait for a new entry in the change log. Each
-/// counter counts the sleeping readers of one or more databases, and the oid of a database decides which counter is
-/// used.
+/// Number of counters that track how many sessions are waiting for the change log. A database's oid selects its
+/// counter, so several databases may share one.
 const COUNTERS: usize = 64;
 /// Number of bits for a queue's key in an entry of the change log. The keys of queues come from a sequence, whose
 /// values do not reach 2^48 in practice.
 const QID_BITS: u32 = 48;
-/// An entry of the change log contains this value instead of the queue's key if the key needs more than [`QID_BITS`]
-/// bits.
+/// Stands for "any queue" in the change log, if a `qid` does not fit into [`QID_BITS`] bits.
 const ANY_QUEUE: u64 = 0;
 /// How long a reader of the change log waits for an entry that another session is still writing, in milliseconds.
 const UNWRITTEN_ENTRY_TIMEOUT_MS: usize = 200;
 /// Maximum time that a reader of the change log sleeps, in milliseconds. Readers of the change log must wake regularly,
 /// because changes in other databases can overwrite log entries that a sleeping reader has not read yet.
 const MAX_SLEEP_MS: i64 = 1000;
-/// Maximum time that `queen.wait_changes` sleeps if there is no shared memory, and so no change log, in milliseconds.
+/// Maximum sleep of `queen.wait_changes` when there is no shared memory, in milliseconds.
 const POLL_MS: i64 = 50;
 
-/// An entry of the change log: a queue that has changed. The first word of a change log entry contains the oid of the
-/// queue's database, and the second word contains the queue's key. Both words of a change log entry also contain the
-/// lap (how often the ring buffer was filled), with 32 bits in the first word and 16 bits in the second.
+/// An entry of the change log: a queue that has changed. The entry's first word contains the database's oid and 32 bits
+/// of the ring buffer's lap number. The entry's second word contains the `qid` and 16 bits of the lap number.
 #[repr(C)]
 struct Entry(AtomicU64, AtomicU64);
 
 #[repr(C)]
 struct Shared {
-    /// A random number that is chosen when PostgreSQL starts. A [`Position`] that contains a different number than
-    /// `server` comes from before a restart, and is refused.
+    /// A random number that is chosen when PostgreSQL starts. Each [`Position`] contains this random number, so that
+    /// positions from before a restart can be refused.
     server: AtomicU64,
     next: AtomicU64,
     /// Whether any session has read the change log since PostgreSQL started.
     has_readers: AtomicBool,
-    /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]). A counter is never
-    /// lower than the number of waiting sessions that the array `asleep` contains for the counter's databases.
+    /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]). The counters may
+    /// overstate the number of sessions in `asleep`, but never understate it.
     sleeping: [AtomicU32; COUNTERS],
     entries: [Entry; ENTRIES as usize],
     backends: u32,
-    /// An array with one entry for each backend: the oid of the database for whose changes the backend waits, or 0 if
-    /// the backend is not waiting.
+    /// For each backend, the oid of the database whose changes it waits for, or 0 if it is not waiting.
     asleep: [AtomicU32; 0],
 }
 
@@ -98,7 +93,7 @@ fn counter(s: &Shared, database: u32) -> &AtomicU32 {
     &s.sleeping[database as usize % COUNTERS]
 }
 
-/// Returns the two words of the change log's entry with this number.
+/// Encodes a change log entry as two 64-bit words.
 fn words(number: u64, database: u32, qid: u64) -> (u64, u64) {
     let lap = number / ENTRIES + 1;
     (lap << 32 | u64::from(database), lap << QID_BITS | qid)
@@ -117,8 +112,8 @@ pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
         entry.0.store(one, SeqCst);
         entry.1.store(two, SeqCst);
     }
-    // Each time another quarter of the change log is full, wake its sleeping readers in all databases, so that they
-    // read the entries before newer entries overwrite them.
+    // After each quarter of the ring buffer, wake the readers in all databases, so that they catch up before entries
+    // are overwritten.
     let quarter = |number: u64| number / (ENTRIES / 4);
     if quarter(first) != quarter(first + n) {
         wake(s, |_| true);
@@ -148,8 +143,8 @@ pub enum Changes {
 pub struct Position(Option<(u64, u64)>);
 
 impl Position {
-    /// Returns the position after the last entry of the change log. Queries that start after the call of `end` see all
-    /// changes whose log entries are before the returned position.
+    /// Returns the position after the last entry of the change log. A query that starts after this function returns
+    /// sees every change logged before the returned position.
     pub fn end() -> Position {
         Position(shared().map(|s| {
             s.has_readers.store(true, SeqCst);
@@ -172,7 +167,7 @@ impl Position {
         self.0.map_or_else(|| "none".to_owned(), |(server, number)| format!("{server:016x}-{number}"))
     }
 
-    /// Returns whether there is no change log, because there is no shared memory.
+    /// Returns `true` if the change log is unavailable because there is no shared memory.
     pub fn is_without_changes(&self) -> bool {
         self.0.is_none()
     }
@@ -189,9 +184,8 @@ impl Position {
             let (one, two) = (entry.0.load(SeqCst), entry.1.load(SeqCst));
             let (of, qid) = (one as u32, two & ((1 << QID_BITS) - 1));
             if (one, two) != words(*number, of, qid) {
-                // Another session is still writing this entry of the change log, or has overwritten it. If this loop
-                // has found changed queues in earlier entries of the change log, return these queues now, and read the
-                // current entry again in the next call.
+                // Another session is still writing this entry of the change log, or has overwritten it. Return the
+                // changed queues found so far, if any, and leave this entry to the next `read`.
                 if !queues.is_empty() {
                     break;
                 }
@@ -223,22 +217,21 @@ impl Position {
         Changes::Queues(queues)
     }
 
-    /// Sleeps until a queue has changed after this position in the change log, but at most `timeout_ms` milliseconds.
-    /// May also return earlier.
+    /// Sleeps until the change log has an entry after this position, or for at most `timeout_ms` milliseconds. Spurious
+    /// wake-ups are possible.
     pub fn sleep(&self, timeout_ms: i64) {
         let (Some(s), Some((_, number)), Some(_)) = (shared(), self.0, flag()) else {
             wait_latch(timeout_ms.clamp(1, POLL_MS));
             pgrx::check_for_interrupts!();
             return;
         };
-        // Register this backend as a sleeping reader of the change log before checking the change log for new entries,
-        // so that a change after the check wakes this backend.
+        // Register as a sleeping reader before checking for new entries, so that no wake-up is lost.
         let sleeping = SleepingReader::register(s);
         if s.next.load(SeqCst) == number {
             wait_latch(timeout_ms.clamp(1, MAX_SLEEP_MS));
         }
-        // Remove this backend from the sleeping readers of the change log before the check for interrupts, because an
-        // interrupt may end the process without running destructors.
+        // Unregister this reader before checking for interrupts, because an interrupt may end the process without
+        // running destructors.
         drop(sleeping);
         pgrx::check_for_interrupts!();
     }
@@ -255,8 +248,7 @@ struct SleepingReader;
 impl SleepingReader {
     fn register(s: &Shared) -> SleepingReader {
         let database = database::current().to_u32();
-        // Count this reader of the change log in `sleeping` before adding it to `asleep`, because `sleeping` must never
-        // count fewer readers than `asleep` contains.
+        // Increment the counter before setting the flag in `asleep`, because the counter must never be too low.
         counter(s, database).fetch_add(1, SeqCst);
         if let Some(flag) = flag() {
             flag.store(database, SeqCst);
@@ -266,8 +258,7 @@ impl SleepingReader {
 }
 
 impl Drop for SleepingReader {
-    /// Removes this backend from the sleeping readers of the change log, unless the session that woke this backend has
-    /// already done so.
+    /// Unregisters this sleeping reader, unless the session that woke it has already done so.
     fn drop(&mut self) {
         if let (Some(s), Some(flag)) = (shared(), flag()) {
             let database = flag.swap(0, SeqCst);

@@ -119,8 +119,8 @@ impl RowBuffer {
         if bytes.len() > MAX_VARLENA_BYTES {
             pgrx::error!("a value of {} bytes is too long for a column", bytes.len());
         }
-        // Two bits of a varlena's header (the highest or the lowest, depending on the byte order) are flags, which are
-        // 0 for an uncompressed value with a 4-byte header.
+        // A varlena header has two flag bits, whose position depends on the byte order. Both flag bits are 0 for an
+        // uncompressed value with a 4-byte header.
         let size = (HEADER + bytes.len()) as u32;
         let header = if cfg!(target_endian = "big") { size } else { size << 2 };
         let place = self.take(HEADER + bytes.len());

@@ -18,7 +18,7 @@ fn c_string(text: &str) -> CString {
 }
 
 /// Raises `error` as a PostgreSQL ERROR with its SQLSTATE. Only the outermost Rust function may call `raise`, because
-/// PostgreSQL leaves `raise` with a long jump, which skips the destructors of all calling Rust functions.
+/// PostgreSQL's `longjmp` skips the destructors of all callers.
 pub fn raise(error: Error) -> ! {
     // Declare PostgreSQL's error functions here, because pgrx's error reports support only the standard SQLSTATEs.
     unsafe extern "C-unwind" {

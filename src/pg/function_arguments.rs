@@ -1,9 +1,8 @@
 //! Reads the typed arguments of SQL functions.
 //!
-//! PostgreSQL does not check that a compiled function fits its SQL declaration. If the function expects its arguments
-//! in another order than the SQL declaration, it may read an integer as a pointer. Each function declares a struct of
-//! its arguments with [`arguments!`], and `tests/semantics/arguments.rs` checks that these structs fit the SQL
-//! declarations in `pg_proc`.
+//! PostgreSQL does not check that a compiled function fits its SQL declaration. A Rust function whose arguments differ
+//! from its SQL declaration may read an integer as a pointer. Each function declares a struct of its arguments with
+//! [`arguments!`], and `tests/semantics/arguments.rs` checks that these structs fit the SQL declarations in `pg_proc`.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};
@@ -13,16 +12,14 @@ use std::ffi::CStr;
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
-/// - If an argument is NULL, a field of type `Option` is `None`, and a field of a type other than `Option` causes an
-///   error.
-/// - If the SQL function does not use an argument, the name of the argument's field begins with `_`.
+/// - A NULL argument becomes `None` in an `Option` field, and is an error for any other field.
+/// - The fields of unused arguments have names that begin with `_`.
 macro_rules! arguments {
     ($(#[$attribute:meta])* pub struct $name:ident $(<$lifetime:lifetime>)? { $($visible:vis $field:ident: $type:ty,)+ }) => {
         $(#[$attribute])*
         pub struct $name $(<$lifetime>)? { $($visible $field: $type,)+ }
 
-        // The struct of arguments borrows from the function call, so its lifetime must not be longer than that of the
-        // call.
+        // The arguments struct borrows from the SQL function call, so it must not outlive that call.
         impl<'call $(: $lifetime, $lifetime: 'call)?> $crate::pg::function_arguments::Arguments<'call>
             for $name $(<$lifetime>)?
         {
@@ -33,8 +30,7 @@ macro_rules! arguments {
 
             fn read(values: &mut $crate::pg::function_arguments::ArgumentValues<'call>) -> $crate::error::Result<Self> {
                 use $crate::pg::function_arguments::Argument;
-                // Rust evaluates the fields of a struct expression in the order of the source, so this code reads the
-                // SQL arguments in their order.
+                // Rust evaluates struct fields in source order, so the SQL arguments are read in order.
                 Ok($name { $($field: Argument::read(stringify!($field), values)?,)+ })
             }
         }
@@ -42,7 +38,7 @@ macro_rules! arguments {
 }
 pub(crate) use arguments;
 
-/// An iterator over the arguments of a SQL function call that were not read yet.
+/// An iterator over the remaining arguments of a SQL function call.
 pub type ArgumentValues<'a> = std::slice::Iter<'a, NullableDatum>;
 
 /// Consecutive arguments of a SQL function: a struct declared with [`arguments!`], or a tuple of such structs.
@@ -85,8 +81,8 @@ impl<'a, A: Arguments<'a>, B: Arguments<'a>, C: Arguments<'a>> Arguments<'a> for
     }
 }
 
-/// The name and type that a Rust function expects for one of its SQL arguments, which a test compares with the
-/// function's SQL declaration in `pg_proc`.
+/// The name and type that a Rust function expects for a SQL argument. A test compares the expected arguments with
+/// `pg_proc`.
 #[derive(serde::Serialize)]
 pub struct DeclaredArgument {
     name: &'static str,
@@ -117,8 +113,8 @@ impl<'a, T: ArgumentType<'a>> Argument<'a> for Option<T> {
     #[inline]
     fn read(_: &str, values: &mut ArgumentValues<'a>) -> Result<Self> {
         match values.next() {
-            // SAFETY: a test ensures that the argument has the type `T` in the SQL declaration, and arguments live as
-            // long as the call.
+            // SAFETY: a test ensures that the argument's SQL type matches `T`, and arguments live until the SQL
+            // function returns.
             Some(argument) if !argument.isnull => unsafe { T::from_datum(argument.value) }.map(Some),
             // The argument is missing if `ALTER EXTENSION UPDATE` has not yet replaced an older SQL declaration of the
             // function.

@@ -17,13 +17,12 @@ pub enum Access {
 
 /// Runs the body of a SQL function. If the body returns an error, raises it as a PostgreSQL error.
 pub fn run(fcinfo: pg_sys::FunctionCallInfo, access: Access, body: fn(&Call) -> Result<Datum>) -> Datum {
-    // SAFETY: if the closure raises an error, the values of `run` outside the closure are not dropped, which is safe,
-    // because they have no destructors.
+    // SAFETY: `run` has no values with destructors outside the closure, so an error can safely jump out of it.
     let outcome = unsafe {
         pg_sys::submodules::panic::pgrx_extern_c_guard(|| {
             if access == Access::Writes {
-                // Refuse read-only transactions here, because PostgreSQL's executor refuses only SQL statements that
-                // write, and the broker writes without SQL statements.
+                // Refuse read-only transactions here, because the broker's writes bypass the executor, which normally
+                // checks this.
                 pg_sys::PreventCommandIfReadOnly(c"a data-modifying function of queen".as_ptr());
                 // Refuse to run in a parallel worker of a query, because messages that are pushed there would never be
                 // stored. A parallel worker can call queen only if a user has marked the calling function PARALLEL SAFE
@@ -48,7 +47,7 @@ pub struct Call {
 
 impl Call {
     pub fn arguments<'a, A: Arguments<'a>>(&'a self) -> Result<A> {
-        // SAFETY: PostgreSQL passes `nargs` arguments, which live as long as the call.
+        // SAFETY: PostgreSQL passes `nargs` arguments, which live until the SQL function returns.
         let values = unsafe { (*self.fcinfo).args.as_slice((*self.fcinfo).nargs as usize) };
         A::read(&mut values.iter())
     }
@@ -71,7 +70,7 @@ impl Call {
     }
 
     pub fn null(&self) -> Datum {
-        // SAFETY: `fcinfo` is valid during the call.
+        // SAFETY: `fcinfo` is valid until the SQL function returns.
         unsafe { (*self.fcinfo).isnull = true };
         Datum::null()
     }
@@ -132,8 +131,8 @@ impl Rows {
     /// Adds a row to the result, and frees the memory that was needed to build the row.
     pub fn put(&mut self, values: &[Value<'_>]) {
         pgrx::check_for_interrupts!();
-        // SAFETY: the tuple store and the row's descriptor live as long as the call, and the tuple store copies the
-        // row.
+        // SAFETY: the tuple store and its descriptor live until the SQL function returns, and the store copies the
+        // values.
         self.row_memory.run(|| unsafe {
             let (mut datums, mut nulls) = split(values, (*self.desc).natts as usize);
             pg_sys::tuplestore_putvalues(self.store, self.desc, datums.as_mut_ptr(), nulls.as_mut_ptr());

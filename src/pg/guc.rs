@@ -167,9 +167,8 @@ pub fn reserve_prefix() {
     unsafe { pg_sys::MarkGUCPrefixReserved(c"queen".as_ptr()) }
 }
 
-/// Returns whether the session has set the setting `name` before PostgreSQL loaded this library. Until the library is
-/// loaded, PostgreSQL lets every user change the library's settings, and checks only afterwards whether the user had
-/// the right to change them.
+/// Returns whether the session has set the setting `name` before PostgreSQL loaded this library. Any user can set a
+/// library's settings before it is loaded, because PostgreSQL checks the permission only when it loads the library.
 pub fn is_set_already(name: &CStr) -> bool {
     // SAFETY: PostgreSQL reads the setting by name, and raises no error if the name is unknown.
     unsafe {

@@ -10,9 +10,9 @@ use pgrx::pg_sys::{self, Datum};
 use queen_core::parallel::Writer;
 use queen_core::seen_transactions::SeenTransactions;
 
-/// Whether a scan returns uncommitted rows, and how it treats rows that change during the scan. A scan never uses the
-/// transaction's snapshot, so pushes and pops see the latest commits even in a REPEATABLE READ transaction, and scans
-/// take no predicate locks in SERIALIZABLE transactions.
+/// Whether a scan returns uncommitted rows, and how it treats rows that change during the scan. Scans never use the
+/// transaction's snapshot, so pushes and pops see the latest commits even under REPEATABLE READ. Scans take no
+/// predicate locks under SERIALIZABLE.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Visibility {
     /// The scan returns committed rows, and rows of this transaction. The scan checks the visibility of each row when
@@ -105,7 +105,7 @@ impl LatestSnapshot {
         }
     }
 
-    /// Returns whether the snapshot sees the row in this tuple slot. The row's page must be pinned.
+    /// Returns whether the snapshot sees the row in this tuple slot. The page of the row in `slot` must be pinned.
     unsafe fn sees(&self, slot: *mut pg_sys::TupleTableSlot) -> bool {
         // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`.
         unsafe {
@@ -118,13 +118,12 @@ impl LatestSnapshot {
     }
 }
 
-/// Returns which transactions of this PostgreSQL server have already ended. If a running transaction has many
-/// subtransactions, the result contains only transactions that began before all running ones, because PostgreSQL then
-/// does not list the subtransactions.
+/// Returns which transactions of this PostgreSQL server have already ended. If the snapshot's list of subtransactions
+/// has overflowed, only transactions before its `xmin` count as ended.
 pub fn seen_transactions() -> SeenTransactions {
     let snapshot = LatestSnapshot::take();
-    // SAFETY: the snapshot is valid until it is dropped, and its lists have `xcnt` and `subxcnt` elements. A list
-    // without elements can be a null pointer.
+    // SAFETY: the snapshot is valid until it is dropped, and its lists have `xcnt` and `subxcnt` elements. An empty XID
+    // list can be a null pointer.
     let running = unsafe {
         let snapshot = &*snapshot.0;
         [(snapshot.xip, snapshot.xcnt as usize), (snapshot.subxip, snapshot.subxcnt as usize)]
@@ -246,9 +245,8 @@ impl<'t> Scan<'t> {
         self.step(pg_sys::ScanDirection::BackwardScanDirection)
     }
 
-    /// If another transaction is updating the current row, and both versions of the row share one index entry, returns
-    /// the new version. Works only in a scan with [`Visibility::IncludingUncommitted`], because only such a scan
-    /// returns the old version of an updated row before the new one.
+    /// Returns the next version in the current row's HOT chain, if another transaction is updating that row. Requires
+    /// [`Visibility::IncludingUncommitted`], because only such a scan sees both versions of an updated row.
     pub fn newer_version(&mut self) -> Option<Row<'_>> {
         let state = self.state.as_ref()?;
         // SAFETY: the scan has returned a row, and `xs_heap_continue` tells whether its index entry leads to more
@@ -286,16 +284,16 @@ impl<'t> Scan<'t> {
         let Some(xmin) = self.own_writer() else { return Writer::Committed };
         // SAFETY: `GetCurrentTransactionIdIfAny` only reads the state of this backend.
         let current = unsafe { pg_sys::GetCurrentTransactionIdIfAny() };
-        // If the row's transaction id is lower than that of the current subtransaction, an outer transaction has
-        // written the row, and may commit even if the current subtransaction is rolled back.
+        // A row with a lower XID than the current subtransaction belongs to an outer transaction, which may commit even
+        // if the subtransaction rolls back.
         let is_outer = current == pg_sys::TransactionId::INVALID
             // SAFETY: `TransactionIdPrecedes` only compares two numbers.
             || unsafe { pg_sys::TransactionIdPrecedes(xmin, current) };
         if is_outer { Writer::Running } else { Writer::Current }
     }
 
-    /// Returns the id of the transaction that has inserted the current row. PostgreSQL reuses transaction ids after 4
-    /// billion transactions, so a much older or newer transaction may have the same id.
+    /// Returns the XID of the transaction that has inserted the current row. XIDs wrap around after 4 billion
+    /// transactions, so a much older or newer transaction may have the same XID.
     pub fn inserted_by(&self) -> Option<u32> {
         let slot = self.state.as_ref()?.slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
         // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just stored a
@@ -308,7 +306,7 @@ impl<'t> Scan<'t> {
         self.own_writer().is_some()
     }
 
-    /// If this transaction has written the current row, returns the id of the subtransaction that has written the row.
+    /// Returns the current row's `xmin` if it belongs to this transaction or one of its subtransactions.
     fn own_writer(&self) -> Option<pg_sys::TransactionId> {
         let slot = self.state.as_ref()?.slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
         // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just stored a
@@ -316,8 +314,7 @@ impl<'t> Scan<'t> {
         unsafe {
             let header = (*(*slot).base.tuple).t_data;
             let xmin = (*header).t_choice.t_heap.t_xmin;
-            // Ignore the transaction id of a frozen row, because PostgreSQL may have assigned the same id to a newer
-            // transaction.
+            // Ignore the `xmin` of a frozen row, because a newer transaction may have the same XID.
             let frozen = (pg_sys::HEAP_XMIN_COMMITTED | pg_sys::HEAP_XMIN_INVALID) as u16;
             let is_frozen = (*header).t_infomask & frozen == frozen;
             (!is_frozen && pg_sys::TransactionIdIsCurrentTransactionId(xmin)).then_some(xmin)

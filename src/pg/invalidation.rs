@@ -25,8 +25,7 @@ pub fn list_generation() -> u64 {
 }
 
 /// When this transaction commits, notifies every backend that a queue was created or a consumer group was dropped.
-/// Unlike [`queues_changed`], does not clear the caches that pushes use: applications may create queues often, and
-/// pushes would become slow.
+/// Unlike [`queues_changed`], keeps the caches that pushes use, so that creating many queues does not slow pushes down.
 pub fn list_changed() {
     CREATED_OR_DROPPED.fetch_add(1, Relaxed);
     // SAFETY: the oid belongs to a table of this extension.
@@ -37,8 +36,8 @@ unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
     if relid.to_u32() == LAYOUTS[SUBSCRIPTION].known_oid() {
         CREATED_OR_DROPPED.fetch_add(1, Relaxed);
     }
-    // `known_oid` returns 0 if this backend has not looked up the table's oid yet. If the oid of the table `queue` or
-    // `partition` is unknown, treat the change of any table as a changed queue.
+    // `known_oid` returns 0 if this backend has not looked up the table's oid yet. While the oid of the table `queue`
+    // or `partition` is unknown, assume that every invalidation concerns a queue.
     let known = [LAYOUTS[QUEUE].known_oid(), LAYOUTS[PARTITION].known_oid()];
     if relid == Oid::INVALID || known.contains(&0) || known.contains(&relid.to_u32()) {
         QUEUE_GENERATION.fetch_add(1, Relaxed);

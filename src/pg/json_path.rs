@@ -18,7 +18,7 @@ impl ArgumentType<'_> for JsonPath {
     }
 }
 
-/// A condition for JSON texts: a JSON path whose first result is neither missing nor false nor null.
+/// A JSON path used as a condition, which holds if the path's first result exists and is neither false nor null.
 pub struct JsonCondition {
     path: JsonPath,
     /// Holds temporary values while one text is checked.
@@ -35,8 +35,8 @@ impl JsonCondition {
         self.memory.run(|| {
             let Some(json) = Value::Jsonb(json).datum() else { return false };
             let arguments = [Some(json), Some(self.path.0), Value::Jsonb("{}").datum(), Value::Bool(true).datum()];
-            // SAFETY: the arguments are a jsonb, a jsonpath, a jsonb with the variables of the path, and a boolean. The
-            // result is a jsonb that stays valid until `run` returns.
+            // SAFETY: the arguments are a jsonb, a jsonpath, a jsonb with the variables of the path, and a boolean.
+            // PostgreSQL returns a jsonb that stays valid until `run` returns.
             unsafe {
                 pgrx::direct_function_call_as_datum(pg_sys::jsonb_path_query_first_tz, &arguments).is_some_and(
                     |first| Jsonb::from_datum(first).is_ok_and(|text| !["false", "null"].contains(&text.0)),

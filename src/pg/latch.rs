@@ -20,7 +20,7 @@ pub fn set_latch(slot: usize) {
     unsafe { pg_sys::SetLatch(&mut (*(*pg_sys::ProcGlobal).allProcs.add(slot)).procLatch) };
 }
 
-/// Sleeps until another process sets this backend's latch, but at most `milliseconds`, and then resets the latch.
+/// Waits at most `milliseconds` for this backend's latch, and then resets the latch.
 pub fn wait_latch(milliseconds: i64) {
     // SAFETY: a process may always wait for its own latch.
     unsafe {

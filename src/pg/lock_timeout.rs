@@ -1,4 +1,4 @@
-//! Runs code with a limit for the time that it waits for locks.
+//! Runs code with a lock timeout.
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys;

@@ -1,5 +1,4 @@
-//! Safe Rust functions that call the C functions of PostgreSQL for the rest of the extension. Only this module may
-//! contain `unsafe` blocks.
+//! Safe Rust wrappers for PostgreSQL's C functions. Only this module may contain `unsafe` blocks.
 
 pub mod advisory_lock;
 pub mod append_offers;

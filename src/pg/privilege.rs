@@ -30,8 +30,8 @@ pub fn may_execute(function: &str) -> bool {
     }
 }
 
-/// Returns whether the current user may change a setting that only superusers, and roles with `GRANT SET ON PARAMETER`,
-/// can change.
+/// Returns whether the current user may change this superuser-only setting, for example through
+/// `GRANT SET ON PARAMETER`.
 pub fn may_set(setting: &CStr) -> bool {
     // SAFETY: checking a privilege only reads the catalog.
     let result = unsafe {

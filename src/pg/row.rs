@@ -73,8 +73,8 @@ impl<'s> Row<'s> {
     pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
         (!self.nulls[column]).then(|| self.bytes(column))
     }
-    /// Copies a bytea or text value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Use this
-    /// function for long values.
+    /// Copies a bytea or text value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Prefer
+    /// `copy_bytes` to `bytes` for long values.
     pub fn copy_bytes(&self, column: usize) -> Vec<u8> {
         // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the scan keeps the row's page
         // pinned.

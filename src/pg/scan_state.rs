@@ -9,14 +9,15 @@ use pgrx::pg_sys;
 pub(super) struct ScanState {
     pub desc: pg_sys::IndexScanDesc,
     pub slot: *mut pg_sys::TupleTableSlot,
-    // `desc` points to this snapshot, so the snapshot is in a box, which keeps it at the same address.
+    // The snapshot is boxed to keep its address stable, because `desc` points to it.
     pub snapshot: Box<pg_sys::SnapshotData>,
     index: usize,
     pub keys: usize,
 }
 
 impl ScanState {
-    /// Starts an index scan with `keys` conditions. `index` is the position of the index in the table's layout.
+    /// Starts an index scan. `keys` is the number of scan keys. `index` is the position of the index in the table's
+    /// layout.
     ///
     /// # Safety
     /// The table and the index `relation` must be open, and stay open longer than the returned value.
@@ -38,8 +39,8 @@ impl ScanState {
 
 impl Drop for ScanState {
     fn drop(&mut self) {
-        // Do not end the scan while an error is being raised, because PostgreSQL's error handling may already have
-        // released the scan's page, and releasing the page again would raise another error.
+        // Do not end the scan while unwinding, because PostgreSQL may already have released its page, and a second
+        // release raises an error.
         if std::thread::panicking() {
             return;
         }

@@ -16,10 +16,10 @@ pub const LONGEST: Duration = Duration::from_secs(30);
 /// Time until the next background worker starts in a database without the extension. In a database without the
 /// extension, a background worker only checks whether the extension was installed.
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
-/// The value of `due_at` in an entry of the schedule that belongs to no database.
+/// The `due_at` of an unused entry in the schedule.
 const NEVER: i64 = i64::MAX;
-/// Maximum number of databases that get background workers. In databases without a background worker, queen's HTTP
-/// server or calls of `queen.maintain()` must run maintenance.
+/// Maximum number of databases that get background workers. In databases without a background worker, the sidecar or
+/// `queen.maintain()` must run maintenance.
 const MAX_DATABASES: usize = 1024;
 
 #[repr(C)]
@@ -28,14 +28,13 @@ struct Entry {
     database: AtomicU32,
     /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
     due_at: AtomicI64,
-    /// 1 plus the process number ([`my_slot`]) of the background worker that runs in the database or has last run
-    /// there, or 0 if no worker has run there yet.
+    /// The process number ([`my_slot`]) of the database's latest worker plus 1, or 0 if no worker has run yet.
     worker: AtomicU32,
 }
 
 #[repr(C)]
 struct Shared {
-    /// 1 plus the process number ([`my_slot`]) of the launcher, or 0 if the launcher has not started yet.
+    /// The launcher's process number ([`my_slot`]) plus 1, or 0 if the launcher has not started yet.
     launcher: AtomicU32,
     entries: [Entry; MAX_DATABASES],
 }
@@ -76,8 +75,8 @@ fn entry(database: Oid) -> Option<&'static Entry> {
     known.or_else(|| {
         entries.iter().find(|e| match e.database.compare_exchange(0, database, SeqCst, SeqCst) {
             Ok(_) => true,
-            // If another session has just added the database to the schedule, use the existing entry, because a second
-            // entry for the same database would start workers without end.
+            // Reuse an entry that another session has just added for this database, because a duplicate entry would
+            // start workers endlessly.
             Err(other) => other == database,
         })
     })
@@ -106,9 +105,8 @@ pub fn has_launcher() -> bool {
     shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
 }
 
-/// Lets the next background worker of the database start after the time `wait`, unless a worker is already scheduled to
-/// start before then. If the worker's start time has changed, wakes the launcher (the process that starts background
-/// workers), and the database's worker if one is running.
+/// Schedules the database's next background worker to start at most `wait` from now. If the start time has changed,
+/// wakes the launcher and any running worker of the database.
 pub fn bring_forward(database: Oid, wait: Duration) {
     bring_forward_to(database, clock::now() + micros(wait));
 }
@@ -126,13 +124,12 @@ fn bring_forward_to(database: Oid, at: i64) {
     }
 }
 
-/// Schedules the next background worker for the database after the time [`LONGEST`], even if a worker was scheduled
-/// earlier.
+/// Schedules the database's next background worker for [`LONGEST`] from now, replacing any earlier start time.
 pub fn postpone(database: Oid) {
     postpone_by(database, LONGEST);
 }
 
-/// Schedules the next background worker for a database without the extension after the time [`WITHOUT_EXTENSION`].
+/// Schedules the database's next background worker for [`WITHOUT_EXTENSION`] from now.
 pub fn postpone_without_extension(database: Oid) {
     postpone_by(database, WITHOUT_EXTENSION);
 }
@@ -151,8 +148,8 @@ pub fn forget(database: Oid) {
     }
 }
 
-/// Returns the databases in the schedule with the time until their next background worker, the shortest time first. A
-/// time of zero means that the database needs a worker now.
+/// Returns each scheduled database and the time until its next background worker, soonest first. A time of zero means
+/// that the database needs a worker now.
 pub fn by_due_time() -> Vec<(Oid, Duration)> {
     let now = clock::now();
     let mut all: Vec<(i64, u32)> = shared()
@@ -166,9 +163,9 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
     all.into_iter().map(|(at, database)| (Oid::from(database), wait(at))).collect()
 }
 
-/// Called after the commit of a transaction that has used the broker. `due_at` is the time at which a background worker
-/// must do work that this transaction has requested, such as storing a scheduled message. If `due_at` is `None`, only
-/// adds the database to the schedule, because the extension may have been installed after the launcher started.
+/// Called after the commit of a transaction that has used the broker. `due_at` is the time for which the transaction
+/// has requested a background worker, for example for a timer. If `due_at` is `None`, only adds the database to the
+/// schedule, because the extension may have been installed after the launcher started.
 pub fn committed(due_at: Option<i64>) {
     if due_at.is_some() || !IS_KNOWN.replace(true) {
         bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));

@@ -79,7 +79,7 @@ pub fn as_owner<T>(work: impl FnOnce(&mut SpiClient<'_>) -> T) -> T {
     pgrx::Spi::connect_mut(|client| work(client))
 }
 
-/// Runs `work` with a read-only SPI connection as the extension's owner, which is also possible on a standby server.
+/// Runs `work` with a read-only SPI connection as the extension's owner. Also works on a standby server.
 pub fn read_as_owner<T>(work: impl FnOnce(&SpiClient<'_>) -> T) -> T {
     let _owner = AsOwner::enter();
     pgrx::Spi::connect(|client| work(client))
@@ -91,8 +91,8 @@ pub fn execute(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
-/// Runs a statement as the extension's owner, and returns its rows. Unlike a query of [`select`], the statement also
-/// sees rows that the calling SQL command has already changed.
+/// Runs a statement as the extension's owner, and returns its rows. Unlike [`select`], this function sees the changes
+/// that the calling SQL command has already made.
 pub fn query<T>(
     task: &str,
     statement: &str,
@@ -103,7 +103,7 @@ pub fn query<T>(
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
-/// Runs a read-only query as the extension's owner, which is also possible on a standby server, and returns its rows.
+/// Runs a read-only query as the extension's owner, and returns its rows. Also works on a standby server.
 pub fn select<T>(
     task: &str,
     statement: &str,
@@ -137,7 +137,7 @@ impl Prepared {
                 Some(plan) => plan,
                 None => {
                     let types: Vec<PgOid> = args.iter().map(|value| value.oid().into()).collect();
-                    // Never free the prepared statement, because the session uses the statement until the session ends.
+                    // Leak the prepared statement, because it is needed until the session ends.
                     let plan = Box::leak(Box::new(client.prepare_mut(self.statement, &types)?.keep()));
                     self.plan.get_or_init(|| plan)
                 }

@@ -84,15 +84,15 @@ impl Table {
         self.put(row, Insertion::New).0
     }
 
-    /// Inserts the new version of a row, whose old version the caller deletes. Tells PostgreSQL that the old and the
-    /// new version of the row have nearly the same keys, so that PostgreSQL removes old index entries earlier.
+    /// Inserts the new version of a row, whose old version the caller deletes. Passes PostgreSQL's "index unchanged"
+    /// hint, so that the index entries of old versions are removed earlier.
     pub fn insert_next_state(&self, row: &[Value<'_>]) -> Tid {
         self.put(row, Insertion::NextState).0
     }
 
     /// Updates a row without adding index entries. No indexed column may change, and the caller must have locked the
-    /// row. Returns `false` and does nothing if the row's page has no space for another version of the row, or if the
-    /// table has row triggers. If the result is `false`, the caller inserts a new row and deletes the old one.
+    /// row. Does nothing and returns `false` if the page of `tid` is too full, or if the table has row triggers. If the
+    /// result is `false`, the caller inserts a new row and deletes the old one.
     pub fn update_in_place(&self, tid: Tid, row: &[Value<'_>]) -> bool {
         // SAFETY: callers pass a row of this table, and values with the types of the table's columns.
         unsafe {
@@ -110,7 +110,7 @@ impl Table {
         }
     }
 
-    /// Inserts a row if no row has the same key in the first index of the layout, which must be unique. Returns `false`
+    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false`
     /// and inserts no row if the key exists, or if another transaction is inserting or deleting it.
     pub fn insert_new(&self, row: &[Value<'_>]) -> bool {
         let (mut tid, new) = self.put(row, Insertion::IfUnique(self.index(0)));
@@ -141,8 +141,7 @@ impl Table {
         write(&values)
     }
 
-    /// Deletes a row. The caller must have locked the row, because a concurrent change by another transaction would
-    /// otherwise raise an error.
+    /// Deletes a row. The caller must have locked the row at `tid`, or a concurrent change would raise an error.
     pub fn delete(&self, mut tid: Tid) {
         // SAFETY: callers pass the position of a row of this table.
         unsafe {
@@ -235,7 +234,7 @@ impl Drop for Table {
     }
 }
 
-/// A page of a table that is pinned until this value is dropped, so that VACUUM cannot remove rows from it.
+/// A pinned heap page, from which VACUUM cannot remove rows until this value is dropped.
 struct Page(pg_sys::Buffer);
 
 impl Page {
@@ -282,7 +281,7 @@ impl Drop for Page {
     }
 }
 
-/// The tables that one SQL function uses. Each table is opened when this SQL function first needs the table.
+/// The tables that one SQL function uses. Each table is opened on first use.
 #[derive(Default)]
 pub struct Tables {
     slots: [OnceCell<RefCell<Table>>; 13],
@@ -297,10 +296,9 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks all tables that an append uses, and all their indexes, so that the append does not have to wait later for
-    /// a command that locks a whole table or index.
+    /// Locks the tables and indexes that an append writes, so that DDL commands on them cannot block the append later.
     pub fn open_all(&self) {
-        // An append uses only the first nine tables in the list `LAYOUTS`.
+        // All tables that an append writes are among the first nine in `LAYOUTS`.
         for (slot, layout) in self.slots.iter().zip(&LAYOUTS[..9]) {
             slot.get_or_init(|| RefCell::new(Table::open(layout))).borrow().writer();
         }

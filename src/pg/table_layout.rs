@@ -69,7 +69,7 @@ pub fn register() {
 }
 
 impl Layout {
-    /// Returns the oid of the table (`n` = 0) or of an index (`n` = position of the index in `indexes` + 1).
+    /// Returns the oid of the table if `n` is 0, and otherwise the oid of `indexes[n - 1]`.
     pub fn oid(&self, n: usize) -> Oid {
         let known = self.oids[n].load(Relaxed);
         if known != 0 {

@@ -9,17 +9,15 @@ use pgrx::pg_sys::{self, Datum};
 use pgrx::{PgList, PgLogLevel, PgSqlErrorCode, PgTupleDesc};
 use std::ffi::{CStr, c_char};
 
-/// Whether a row with the same key may exist when a row is inserted, and what happens then.
+/// How an insert treats an existing row with the same key.
 #[derive(Clone, Copy)]
 pub(super) enum Insertion {
     /// If a row with the same key exists, the insertion raises the error 23505.
     New,
-    /// The row replaces a row that the caller deletes, and the two rows have nearly the same index keys. Before
-    /// PostgreSQL splits a full index page for a new version of a row, it removes the entries of old versions from the
-    /// page, so the index does not grow.
+    /// The new row replaces a row with nearly the same index keys, which the caller deletes. PostgreSQL removes the
+    /// entries of old row versions before it splits an index page, so the index does not grow.
     NextState,
-    /// If this unique index already has the row's key, the insertion reports this, but neither waits for another
-    /// transaction nor raises an error.
+    /// Reports a duplicate key in this unique index, instead of waiting for another transaction or raising an error.
     IfUnique(pg_sys::Relation),
 }
 
@@ -77,10 +75,9 @@ impl TableWriter {
     /// Inserts a row. If `values` has fewer values than the table has columns, the last columns become NULL. Returns
     /// the position of the row, and whether its key is new.
     ///
-    /// With [`Insertion::IfUnique`], the key is not new if the index also has an entry for another row with this key,
-    /// committed or not. If the inserted row's key is not new, `insert` fires no triggers, and the caller must delete
-    /// the row. A duplicate key in a unique index on columns other than those of the `IfUnique` index raises the error
-    /// 23505.
+    /// With [`Insertion::IfUnique`], a key counts as a duplicate even if the existing row is uncommitted. For a
+    /// duplicate key, `insert` fires no triggers, and the caller must delete the inserted row. Violating any other
+    /// unique constraint still raises the error 23505.
     ///
     /// # Safety
     /// The values must have the types of the table's columns.
@@ -102,10 +99,10 @@ impl TableWriter {
         }
     }
 
-    /// Updates a row. The caller has locked the row, and has checked that the table has no row triggers.
+    /// Updates a row. The caller has locked the row at `tid`, and has checked that the table has no row triggers.
     ///
     /// # Safety
-    /// The row must belong to this table, and the values must have the types of its columns.
+    /// `tid` must be a row of this table, and `values` must have the types of its columns.
     pub unsafe fn update(&self, mut tid: Tid, values: &[Option<Datum>]) {
         // SAFETY: the caller passes a row and values of this table. The snapshot argument may be null, because heap
         // tables ignore it.
@@ -114,9 +111,8 @@ impl TableWriter {
             let mut indexes = Default::default();
             let snapshot = std::ptr::null_mut();
             pg_sys::simple_table_tuple_update((*self.relation).ri_RelationDesc, &mut tid, slot, snapshot, &mut indexes);
-            // The updated row needs index entries if PostgreSQL has stored it in another page, because other
-            // transactions have filled the old page, or if an administrator has created an index on a column that has
-            // changed.
+            // An update that was not HOT needs new index entries. HOT fails if other transactions have filled the page,
+            // or if an administrator has indexed a changed column.
             match indexes as u32 {
                 0 => {}
                 TU_SUMMARIZING => _ = self.insert_index_entries(true, None, Indexes::Summarizing),
@@ -156,7 +152,7 @@ impl TableWriter {
         }
     }
 
-    /// Adds entries for the row in the tuple slot to `indexes`. `same_keys` means that the row is a new version of
+    /// Inserts index entries for the row in the writer's tuple slot. `same_keys` means that the row is a new version of
     /// another row with nearly the same keys. Returns the constraints that PostgreSQL must check again at commit, and
     /// whether the index `unique` already has the row's key.
     unsafe fn insert_index_entries(
@@ -210,7 +206,7 @@ impl TableWriter {
     /// Fires the table's `AFTER DELETE` triggers for a deleted row.
     ///
     /// # Safety
-    /// The row must belong to this table, and the running SQL command must have deleted it.
+    /// `tid` must be a row of this table that the running SQL command has deleted.
     pub unsafe fn deleted(&self, mut tid: Tid) {
         // SAFETY: the caller guarantees that `tid` is a row of this table that the running SQL command has deleted.
         unsafe {
@@ -221,7 +217,7 @@ impl TableWriter {
         }
     }
 
-    /// Runs the triggers whose events the closure `queue` adds to PostgreSQL's queue of trigger events.
+    /// Calls the closure `queue` to queue `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
         // Triggers can write data of other applications, so this transaction must not release its locks early.
         transaction::note_foreign_write();

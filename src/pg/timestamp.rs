@@ -25,13 +25,13 @@ pub fn midnight(micros: i64) -> i64 {
     start.map_or(micros, |datum| datum.value() as i64)
 }
 
-/// Writes a timestamp as ISO 8601 in UTC, always with six digits after the second, as the Queen MQ API does.
+/// Formats a timestamp as ISO 8601 in UTC, always with six fractional digits, as the Queen MQ API does.
 pub fn iso(micros: i64) -> String {
     use pgrx::datum::{TimestampWithTimeZone, ToIsoString};
     let text = TimestampWithTimeZone::try_from(micros).ok().and_then(|t| t.to_iso_string_with_timezone("UTC").ok());
     let Some(text) = text else { return String::new() };
     let text = text.trim_end_matches("+00:00").trim_end_matches("+00");
-    // Fill the fraction of the second up to six digits, because PostgreSQL omits zeros at its end.
+    // Pad the fractional seconds to six digits, because PostgreSQL omits trailing zeros.
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     format!("{seconds}.{fraction:0<6}Z")
 }

@@ -2,28 +2,25 @@
 //! transaction ends, this module calls the broker ([`Callbacks`]), decides whether the commit waits for the disk, and
 //! wakes waiting consumers.
 //!
-//! **Early lock release.** Each push locks its partition, and PostgreSQL normally releases locks only after the commit
-//! record is on disk, so the producers of a partition would wait for each other's disk writes. So that other producers
-//! do not wait for the disk, a transaction that only pushes, and had to wait for a partition's lock, releases its locks
-//! before its commit record is on disk. The client of the push still gets its response only after the commit record is
-//! on disk. A push can safely release its locks before its commit record is on disk, because PostgreSQL writes the WAL
-//! in order: if a consumer has read the pushed message, the consumer's commit cannot reach the disk before the commit
-//! of the push. In three cases, a transaction with pushes releases its locks only after its commit record is on disk:
-//! - The pushing transaction did not have to wait for a partition's lock, so other sessions probably do not wait for
-//!   the lock either, and releasing it early would only cost time.
-//! - The transaction has not only pushed messages, but also written other data, which other sessions must not see
-//!   before it is safe from a crash.
-//! - The commit of the push has to wait for a synchronous standby. If the push released its locks before the standby
-//!   has confirmed the commit, consumers could get a message that a failover to the standby loses.
+//! **Early lock release.** PostgreSQL normally holds locks until the commit record is on disk. Each push locks its
+//! partition, so producers would wait for each other's disk writes. If a partition is contended, a transaction that
+//! only pushes releases its locks before its commit record is on disk. The client of the push still gets its response
+//! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
+//! consumer's commit cannot reach the disk before the push that it has read. A transaction that pushes does not release
+//! its locks early in three cases:
+//! - The transaction did not have to wait for a partition's lock. Without contention, releasing locks early only costs
+//!   time.
+//! - Code outside the broker has also written data, which must stay invisible until it is durable.
+//! - The commit of the push has to wait for a synchronous standby. Releasing locks before the standby has confirmed
+//!   could let consumers get a message that a failover loses.
 //!
 //! **Pops.** If a transaction has only leased messages to a consumer, its commit does not wait for the disk. If a crash
 //! loses the lease, the messages are delivered again.
 //!
-//! **Other libraries.** PostgreSQL runs the commit callbacks of libraries in the reverse order of their registration,
-//! so callbacks of libraries before `queen` in `shared_preload_libraries` run after this module's callback, and can
-//! still refuse the commit. If another library can still refuse the commit ([`may_still_fail`]), this session must
-//! store its messages itself. In a shared append ([`append_offers`]), another session would store the messages, and
-//! they would exist although this session's commit was refused. If another library writes data after this module's
+//! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
+//! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. If its commit can still fail
+//! ([`may_still_fail`]), a session stores its messages itself. A shared append ([`append_offers`]) would store a
+//! session's messages even if that session's commit failed. If another library writes data after this module's
 //! callback, this module flushes the commit record before PostgreSQL releases the locks.
 #![allow(unsafe_code)]
 
@@ -57,31 +54,29 @@ pub struct Callbacks {
 struct State {
     /// Whether the transaction has called a function of this extension.
     active: bool,
-    /// The number of WAL records that this backend had written when a function of the extension last returned. If this
-    /// backend has written WAL records between two calls of the extension's functions, other code has written data.
+    /// The number of WAL records that this backend had written when a function of the extension last returned. WAL
+    /// records written between two calls of the extension's functions show that other code has written data.
     wal_records_seen: i64,
     /// Whether code outside of the broker has written data in this transaction.
     has_foreign_writes: bool,
     /// Whether the transaction has appended messages, and so has locked partitions.
     has_appended: bool,
-    /// Whether the transaction had to wait for a partition's lock, which means that other sessions probably wait for
-    /// the same lock.
+    /// Whether the transaction had to wait for a partition's lock, which suggests that other sessions are waiting, too.
     had_to_wait: bool,
     /// Whether the broker has written something that must survive a crash, such as an acknowledgment.
     must_be_durable: bool,
     /// Number of advisory locks on queues that this transaction has taken.
     queue_locks: usize,
     partitions: Vec<i64>,
-    /// Messages that other sessions have pushed, and that this transaction has stored for them in a shared append.
+    /// The messages that this transaction has stored for other sessions in a shared append.
     written: Vec<append_offers::Written>,
-    /// Queues whose waiting consumers must be woken after the commit, and how many consumers of each group.
+    /// The `qid` of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(i64, usize)>,
-    /// Time at which a background worker must do work that this transaction has requested, such as storing a scheduled
-    /// message, in microseconds since 2000-01-01 UTC.
+    /// Time for which this transaction has requested a background worker, in microseconds since 2000-01-01 UTC.
     worker_due_at: Option<i64>,
     /// Whether this module must flush the commit record after PostgreSQL has released the locks.
     flush_later: bool,
-    /// The session's `synchronous_commit`, if this module has changed it for this commit.
+    /// The session's original `synchronous_commit`, if this module has changed it for this commit.
     saved_level: Option<i32>,
 }
 
@@ -98,7 +93,8 @@ fn wal_records() -> i64 {
     unsafe { pg_sys::pgWalUsage.wal_records }
 }
 
-/// Checks, when a function of the extension begins, whether other code has written data in this transaction.
+/// Checks whether code outside the broker has written data in this transaction. Called at the start of each SQL
+/// function.
 pub fn begin_call() {
     with(|s| {
         if !s.active {
@@ -116,7 +112,7 @@ pub fn end_call() {
     with(|s| s.wal_records_seen = wal_records());
 }
 
-/// Records that this transaction has locked the partition `pid`, in order to append messages to the partition.
+/// Records that this transaction has locked the partition `pid` for an append.
 pub fn note_append(pid: i64) {
     with(|s| {
         s.has_appended = true;
@@ -124,13 +120,12 @@ pub fn note_append(pid: i64) {
     });
 }
 
-/// Records which messages of other sessions this transaction appends, so that these sessions learn at its end whether
-/// it has committed.
+/// Records the messages of a shared append, so that their sessions are notified when this transaction ends.
 pub fn note_append_for(written: impl Iterator<Item = append_offers::Written>) {
     with(|s| s.written.extend(written));
 }
 
-/// Returns whether the client has started a transaction block, so that the transaction can stay open after this call.
+/// Returns whether the client has started a transaction block, which can stay open after the current statement.
 pub fn is_block() -> bool {
     // SAFETY: the function only reads the state of this backend.
     unsafe { pg_sys::IsTransactionBlock() }
@@ -180,9 +175,9 @@ fn is_preloaded_first() -> bool {
     file.strip_suffix(".so").unwrap_or(file) == "queen"
 }
 
-/// Returns whether the commit may still fail after this library's callback, although the transaction has written
-/// nothing. After queen's callback, three steps of a commit can still fail: callbacks of libraries that were loaded
-/// before queen, pending NOTIFY and LISTEN, and cleaning up temporary tables.
+/// Returns whether a transaction that has written nothing may still fail after queen's commit callback. After queen's
+/// callback, three steps of a commit can still fail: callbacks of libraries that were loaded before queen, pending
+/// NOTIFY and LISTEN, and cleaning up temporary tables.
 pub fn may_still_fail() -> bool {
     unsafe extern "C-unwind" {
         fn AtPrepare_Notify();
@@ -207,7 +202,7 @@ pub fn nothing_written() -> bool {
     no_xid && with(|s| !s.has_foreign_writes && !s.has_appended && !s.must_be_durable)
 }
 
-/// Adds 1 to the number of advisory locks on queues that the running transaction has taken, and returns the new number.
+/// Counts one more queue lock for this transaction, and returns the new total.
 pub fn count_queue_lock() -> usize {
     with(|s| {
         s.queue_locks += 1;
@@ -225,8 +220,7 @@ pub fn require_durable() {
     with(|s| s.must_be_durable = true);
 }
 
-/// Records that code outside of the broker writes data in this transaction, so that its locks are not released before
-/// the commit record is on disk.
+/// Records that code outside the broker has written data, so this transaction must not release its locks early.
 pub fn note_foreign_write() {
     with(|s| s.has_foreign_writes = true);
 }
@@ -236,8 +230,8 @@ pub fn wake_consumers(qid: i64) {
     wake_some_consumers(qid, usize::MAX);
 }
 
-/// Wakes waiting consumers of queue `qid` after the transaction has committed, `count` of each group. A transaction
-/// that makes `count` messages available calls this.
+/// After the commit, wakes at most `count` waiting consumers in each group of the queue `qid`. `count` is the number of
+/// messages that this transaction makes available.
 pub fn wake_some_consumers(qid: i64, count: usize) {
     with(|s| match s.wake.iter_mut().rev().find(|(known, _)| *known == qid) {
         Some((_, sum)) => *sum = sum.saturating_add(count),
@@ -344,8 +338,8 @@ pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// Chooses when this transaction's commit record is flushed to disk: before the locks are released (as usual), right
-/// after that, or later in the background.
+/// Chooses when the commit record is flushed: before releasing the locks (as usual), right after releasing them, or
+/// later in the background.
 fn choose_commit(early_lock_release: fn() -> bool) {
     with(|s| {
         if !s.active || s.has_foreign_writes || wal_records() != s.wal_records_seen {
@@ -377,8 +371,7 @@ fn waits_for_standby(level: i32) -> bool {
     named && level > pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_LOCAL_FLUSH as i32
 }
 
-/// Waits until the commit record is on disk if another library has written data after [`choose_commit`] has made the
-/// commit asynchronous.
+/// Flushes the commit record if another library wrote data after [`choose_commit`] made the commit asynchronous.
 fn flush_for_others() {
     let written = with(|s| {
         // The commit itself writes one WAL record. If this backend has written more than one WAL record since
@@ -414,8 +407,8 @@ unsafe extern "C-unwind" fn on_release(
     }
     if with(|s| std::mem::take(&mut s.flush_later)) && is_commit {
         guarded(|| {
-            // Wait until the commit record is on disk, and also on a synchronous standby if one was configured after
-            // this session's statement began.
+            // Wait until the commit record is on disk. Also wait for a synchronous standby, in case one was configured
+            // during this statement.
             // SAFETY: `XactLastCommitEnd` is a global variable of this process, which has only one thread.
             append_offers::wait_durable(unsafe { pg_sys::XactLastCommitEnd });
             Ok(())
