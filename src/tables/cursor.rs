@@ -1,10 +1,9 @@
 //! Cursors: the position of a consumer group in a partition, and its lease.
 //!
-//! To change a cursor, this module updates its row in place, which needs no new index entry. If the page has no space
-//! for another version of the row, this module inserts a new row with the next `seq`, and deletes the old one. Pages
-//! run out of space while another session holds an old snapshot, because PostgreSQL then keeps all versions of a row. A
-//! lookup starts at the cursor's newest row (the one with the highest `seq`), so it never reads old row versions on
-//! more than one page.
+//! To change a cursor, this module updates its row in place, which needs no new index entry. If a cursor's page is
+//! full, this module inserts a new row with the next `seq`, and deletes the old one. Pages run out of space while
+//! another session holds an old snapshot, because PostgreSQL then keeps all versions of a row. A lookup starts at the
+//! cursor's highest `seq`, so it reads at most one page of old row versions.
 
 use crate::pg::advisory_lock::{Creation, lock, unlock};
 use crate::pg::datum::Value;
@@ -23,9 +22,9 @@ use std::collections::HashSet;
 pub struct Cursor {
     pub gid: i64,
     pub pid: i64,
-    /// Sequence number of the cursor's row. If a cursor has several rows, the one with the highest number is current.
+    /// Sequence number of the cursor's row. If a cursor has several rows, the one with the highest `seq` is current.
     seq: i64,
-    /// The group has settled all messages up to this offset. -1 if no message is settled.
+    /// The group has settled all messages up to this offset, which is -1 if none is settled.
     pub committed: i64,
     /// How often the first unsettled message has failed.
     pub retries: i32,
@@ -35,12 +34,12 @@ pub struct Cursor {
     pub failing_since: Option<i64>,
     /// Time at which the pause after a failure ends, or `None` if there is no pause.
     pub not_before: Option<i64>,
-    /// Time of the delivery hint (a row that tells pops where messages are) with which pops find this partition.
-    /// Another transaction may have moved or deleted this delivery hint since the last pop.
+    /// The `due_at` of this cursor's delivery hint. Another transaction may have moved or deleted this delivery hint
+    /// since the last pop.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
-    /// The lease id in the index of leases, or `None` if this index has no entry for the cursor.
+    /// The lease id under which this cursor is indexed, or `None` if it is not indexed by lease.
     indexed_lease: Option<u128>,
 }
 
@@ -71,10 +70,9 @@ impl Cursor {
         self.lease.as_ref().filter(|l| l.expires_at > self.lease_clock(now))
     }
 
-    /// Returns the time with which to check whether the lease has expired. If the running transaction has created or
-    /// renewed the lease, the returned time is always before the lease's end. A lease does not expire before the
-    /// transaction that created it ends, because that transaction locks the cursor, so no other consumer can get the
-    /// messages.
+    /// Returns the time to use as "now" when checking whether the lease has expired. If the running transaction has
+    /// created or renewed the lease, the returned time is always before the lease's end. A lease cannot expire during
+    /// the transaction that created it, because the locked cursor keeps other consumers out.
     pub fn lease_clock(&self, now: i64) -> i64 {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
@@ -89,8 +87,8 @@ impl Cursor {
     }
 
     /// Returns the time at which the lease, or the pause after a failure, ends. Returns `None` if the cursor has
-    /// neither lease nor pause. If the group may pop without naming a partition, a delivery hint makes the group's pops
-    /// read this partition again at the returned time, or earlier.
+    /// neither lease nor pause. A registered group has a delivery hint for this partition that is due no later than the
+    /// returned time.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -102,8 +100,8 @@ impl Cursor {
     }
 
     /// Returns the time until which the group gets no messages of the partition because of a lease or a pause. Returns
-    /// `None` if there is no lease or pause, or if the partition's delivery hint has another time than `due_at`. Until
-    /// the returned time, pops can skip the partition without changing its delivery hint.
+    /// `None` if there is no lease or pause, or if `due_at` is not the time of this cursor's delivery hint. Until the
+    /// returned time, pops can skip the partition without changing its delivery hint.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
@@ -147,14 +145,13 @@ pub enum LockedCursor {
 
 /// Locks the cursor of a group in a partition, so that the caller can change it.
 ///
-/// To avoid deadlocks, a transaction must lock cursors in the order of group names, then of partition keys. The order
-/// of the locks does not depend on the numeric keys of groups, because a lease can cover several queues, and a group
-/// has a different key in each queue.
+/// To avoid deadlocks, a transaction must lock cursors in the order of group names, then of `pid`. The lock order uses
+/// group names, because a lease can span queues, and a group has a different `gid` in each queue.
 pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
     lock_unless(tables, gid, pid, if_locked, |_| false)
 }
 
-/// Does the same as [`lock_newest`], but returns [`LockedCursor::Busy`] without locking a cursor that `is_busy`.
+/// Like [`lock_newest`], but returns [`LockedCursor::Busy`] without locking if `is_busy` returns `true`.
 pub fn lock_unless(
     tables: &Tables,
     gid: i64,
@@ -200,11 +197,11 @@ pub fn lock_unless(
 
 thread_local! {
     static LAST_SEQ: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
-    /// Leases that the running transaction has created or changed: group key, partition key and lease id.
+    /// The leases that this transaction has created or changed, as `(gid, pid, lease id)`.
     static OWN_LEASES: RefCell<HashSet<(i64, i64, u128)>> = RefCell::default();
 }
 
-/// Clears the list of leases that the running transaction has created or changed, when the transaction ends.
+/// Clears [`OWN_LEASES`] when the transaction ends.
 pub fn forget_own_leases() {
     OWN_LEASES.with_borrow_mut(|own| {
         if !own.is_empty() {
@@ -223,8 +220,8 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
     table.scan(0, &keys, visibility)
 }
 
-/// Calls `read` with the newest row of a cursor, committed or not, and with the scan, which can continue to older rows.
-/// Returns `None` if the group has no cursor in the partition.
+/// Calls `read` with a cursor's newest row, committed or not. `read` also gets the index scan, so that it can continue
+/// to older rows. Returns `None` if the group has no cursor in the partition.
 fn from_newest<T>(table: &Table, gid: i64, pid: i64, mut read: impl FnMut(&mut Scan<'_>, Cursor) -> T) -> Option<T> {
     let cached = LAST_SEQ.with(|cache| cache.get((gid, pid)));
     let starts = cached.into_iter().chain([0]).map(|from| (from, Visibility::IncludingUncommitted));
@@ -255,7 +252,7 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
         }
         committed
     })?;
-    // Scan again, because another transaction may have replaced the row during the first scan.
+    // Scan again, because another transaction may have replaced the cursor's row during the first scan.
     committed
         .or_else(|| scan_from(&table, gid, pid, 0, Visibility::LatestSnapshot).backward().map(|row| from_row(&row)))
 }
@@ -266,8 +263,7 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
 }
 
 /// Returns the last leased offset, if another transaction has leased messages of the partition to the group. If the
-/// transaction that leases the messages is still running, its lease is unknown, so the result is the offset of the
-/// group's first unsettled message.
+/// lease is not committed yet, its extent is unknown, so returns the offset of the group's first unsettled message.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
@@ -291,14 +287,14 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
             }
         }
         if scan.in_progress().is_some() {
-            // Another transaction is replacing the committed row, so also check the new versions of the row.
+            // Another transaction is updating the cursor, so also check the cursor's new row versions.
             let mut has_new_version = false;
             while let Some(newer) = scan.newer_version().map(|row| from_row(&row)) {
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If the scan has found no new version of the cursor, return `true`, because the transaction that was
-            // replacing the cursor has ended, and may have committed.
+            // If the cursor has no new version, return `true` to be safe: the updating transaction has just ended, and
+            // may have committed.
             any |= !has_new_row && !has_new_version;
         }
         any
@@ -345,14 +341,13 @@ pub fn replace(tables: &Tables, cursor: &Cursor) {
 }
 
 /// Releases the advisory lock that [`lock_newest`] takes if it returns [`LockedCursor::Missing`]. Must also be called
-/// after the missing cursor was inserted, because the advisory locks of a transaction that creates many cursors could
-/// otherwise fill PostgreSQL's lock table.
+/// after inserting the cursor, so that creating many cursors does not fill PostgreSQL's lock table.
 pub fn cancel_creation(gid: i64, pid: i64) {
     unlock(Creation::Cursor(gid, pid));
 }
 
-/// Returns the groups and partitions whose cursors may have this lease, in the order in which transactions must lock
-/// cursors. The caller must lock and check each cursor, because the lease may have ended.
+/// Returns the `(gid, pid)` of each cursor that may have this lease, in lock order. The caller must lock and check each
+/// cursor, because the lease may have ended.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease));
     found.push(cursor_of_lease(lease));
@@ -385,7 +380,7 @@ pub fn few_of_group(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>>
     Some(found)
 }
 
-/// Returns the group key and the partition key of each cursor, committed or not, that the index finds for `key`.
+/// Looks up `key` in an index, and returns the `(gid, pid)` of each matching cursor, committed or not.
 fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     let table = tables.cursor().borrow();
     let mut found = Vec::new();

@@ -45,8 +45,8 @@ fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &s
 }
 
 /// Stores a dead letter, and adds it to the counts of dead letters. Returns `false` if the group already has a dead
-/// letter for this message. The caller has locked the group's cursor (its position) in the partition, so that no other
-/// transaction stores the same dead letter.
+/// letter for this message. The caller has locked the group's cursor, so that no other transaction stores the same dead
+/// letter.
 pub fn file(tables: &Tables, r: &Record) -> bool {
     let kind = kind(r);
     let row = [
@@ -99,8 +99,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// One hash [`kind`] for each failure class that the dead letter could have, because queen may have classified
-    /// earlier failures with the same error differently.
+    /// The dead letter's [`kind`] hash for every failure class, because the same error may have been classified
+    /// differently before.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,
@@ -119,8 +119,7 @@ impl Cause {
 /// Counts the group's dead letters with the same cause that were created at or after `since`, with any status. Stops
 /// counting at `enough`. Returns 0 if the dead letter from which `cause` was created no longer exists.
 pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
-    // For each combination of a hash in `cause.kinds` and a status, this SQL statement makes one index lookup that
-    // starts at `since`, so it does not read older dead letters.
+    // The query makes one index lookup per kind and status, so it reads no dead letters from before `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
           CROSS JOIN LATERAL (SELECT FROM queen.dead_letter_record r \
                                WHERE r.kind = k.kind AND r.status = s.status COLLATE \"C\" AND r.failed_at >= $4 LIMIT $5) one \
@@ -197,21 +196,20 @@ pub struct Page {
     pub from: Option<i64>,
     /// Selects only dead letters that failed before this time.
     pub to: Option<i64>,
-    /// Failure time and id of the last dead letter on the previous page. `None` selects the first page.
+    /// Failure time and id of the last dead letter on the previous page. If `after` is `None`, the first page is
+    /// selected.
     pub after: Option<(i64, u128)>,
     pub limit: i32,
     pub skip: i32,
 }
 
-/// Maximum number of index entries that [`list`] reads to search for each kind of dead letter separately, without
-/// estimating whether reading all dead letters would be faster.
+/// [`list`] always uses the index on `kind` if it expects to read at most this many entries there.
 const CHEAP_ENTRIES: i64 = 5_000;
 
 /// Returns the dead letters that match a filter, newest failure first.
 ///
-/// Chooses the faster of two queries: one searches an index for each kind of dead letter that matches the filter (see
-/// [`kind`]), and the other reads all dead letters of the tenant, newest first, until enough of them match. To estimate
-/// which query is faster, reads from the table `dlq_tally` how many dead letters have the same queue, group and error.
+/// Either looks up each matching [`kind`] in an index, or scans the tenant's dead letters from the newest until enough
+/// match. Uses the counts in the table `dlq_tally` to choose the faster query.
 pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     let kinds = dlq_tally::kinds(tenant, filter);
     let wanted = i64::from(page.limit) + i64::from(page.skip);

@@ -2,12 +2,12 @@
 
 use crate::tables::dead_letter_record::PENDING;
 
-/// The statuses of dead letters that still need a decision or a replay, which are the only dead letters that lists and
-/// counts include by default.
+/// The statuses of dead letters that still need a decision or a replay. By default, lists and counts include only dead
+/// letters with these statuses.
 pub const OPEN: [&str; 2] = [PENDING, "approved"];
 
 /// Selects dead letters by their properties. If `status` is `None`, selects only dead letters with a status in
-/// [`OPEN`]. If any other field is `None`, dead letters with every value of this field are selected.
+/// [`OPEN`]. In every field except `status`, `None` matches all values.
 #[derive(Default)]
 pub struct Filter<'a> {
     pub queue: Option<&'a str>,

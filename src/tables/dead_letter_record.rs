@@ -32,9 +32,8 @@ pub struct Record {
     pub class: String,
     pub code: String,
     pub fingerprint: String,
-    /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. A dead letter whose payload is
-    /// neither redacted nor encrypted is stored without a hash, because queen can compute the hash when the dead letter
-    /// is read.
+    /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. For a payload stored as plain
+    /// text, the hash is not stored, but computed when the dead letter is read.
     pub payload_hash: Option<String>,
     /// How often the message was delivered to the group.
     pub attempts: i32,
@@ -62,9 +61,8 @@ pub(super) const COLUMNS: &str = "r.id, r.tenant, r.qid, r.queue, r.partition, r
     r.enqueued_at, r.first_failed_at, r.failed_at, r.is_encrypted, r.failure_class, r.error_code, r.fingerprint, \
     r.payload_hash, r.attempts, r.retry_policy, r.traceparent, r.redaction, r.status, r.hops";
 
-/// Returns the kind of a dead letter: a hash of its tenant, queue, consumer group, failure class, error code and
-/// fingerprint (a hash of the error text without numbers and ids). The table `dlq_tally` contains the number of dead
-/// letters for each hash that `kind` returns.
+/// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and fingerprint.
+/// The table `dlq_tally` counts the dead letters of each kind.
 pub(super) fn kind(r: &Record) -> u128 {
     let parts = [&r.queue, &r.group, &r.class, &r.code, &r.fingerprint];
     let mut named = Vec::with_capacity(16 + parts.iter().map(|part| part.len() + 1).sum::<usize>());
@@ -118,8 +116,7 @@ pub(super) fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Record> {
 }
 
 impl Record {
-    /// Returns the text that a client must send to get the next page of a list, if this dead letter is the last one on
-    /// the current page.
+    /// Returns the pagination token with which a client lists the dead letters after this one.
     pub fn page_cursor(&self) -> String {
         format!("{:x}-{:032x}", self.failed_at, self.id)
     }

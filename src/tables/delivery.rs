@@ -1,6 +1,5 @@
-//! Stores deliveries. A delivery is a row with the offsets of consecutive messages that a consumer group has received,
-//! but not settled (acknowledged or filed as dead letters). Only parallel partitions, in which several consumers of a
-//! group can work on messages at the same time, have deliveries.
+//! Stores deliveries. A delivery is a row with the offsets of consecutive messages that a group has received, but not
+//! settled. Only parallel partitions have deliveries.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -28,7 +27,7 @@ pub struct Delivery {
     /// How often the messages were delivered.
     pub attempts: i32,
     pub failures: i32,
-    /// How often a consumer has returned the messages without reporting a failure.
+    /// How often consumers have handed the messages back without reporting a failure.
     pub deferrals: i32,
     pub failing_since: Option<i64>,
     /// Whether the running transaction has delivered the messages.
@@ -38,8 +37,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Returns a new row for the table `delivery`, with messages that are not leased, and can be delivered from the
-    /// time `due_at` on.
+    /// Creates a delivery without a lease, whose messages become available at `due_at`.
     pub fn new(gid: i64, pid: i64, due_at: i64, first: i64, last: i64) -> Delivery {
         Delivery {
             gid,
@@ -61,8 +59,8 @@ impl Delivery {
         self.last - self.first + 1
     }
 
-    /// Returns whether a consumer has a valid lease on the messages. A lease that the running transaction has created
-    /// stays valid until the transaction ends, because other consumers cannot get the messages before it ends.
+    /// Returns whether a consumer has a valid lease on the messages. A lease cannot expire during the transaction that
+    /// created it, because no other consumer can get its messages yet.
     pub fn is_leased(&self, now: i64) -> bool {
         self.lease.is_some() && (self.is_own || self.due_at > now)
     }
@@ -152,17 +150,15 @@ fn all<const N: usize>(
     std::iter::from_fn(|| read(&mut scan)).collect()
 }
 
-/// If a row is inserted into the table `delivery` more than this many microseconds after its `due_at`, most searches
-/// for messages to deliver again may miss the row, because they skip early values of `due_at`.
+/// Maximum expected time between a delivery's `due_at` and its insertion, in microseconds. A delivery that exceeds this
+/// delay may be found only by the next full scan.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans that read all due deliveries of a group in a partition, in microseconds. If a scan of
-/// all due deliveries is slow, the next one starts later, so that a backend spends at most a twentieth of its time on
-/// these scans.
+/// Minimum time between two full scans of a group's due deliveries in a partition, in microseconds. The interval grows
+/// if full scans are slow, so that they take at most a twentieth of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
-/// The lowest `due_at` that a backend's next scan for deliveries reads. Most scans skip the earliest values of
-/// `due_at`, because the index may contain many deleted deliveries there, which VACUUM cannot remove while another
-/// transaction holds an old snapshot.
+/// The `due_at` at which this backend's next scan for deliveries starts. Most scans skip the start of the index, where
+/// deleted deliveries pile up while an old snapshot blocks VACUUM.
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
     from: i64,
@@ -180,18 +176,16 @@ pub fn forget_scan_starts() {
     FIRST_LEASE.set((0, 0));
 }
 
-/// The messages that can be delivered again now, in a partition that several consumers of a group can use at the same
-/// time.
+/// The messages of a parallel partition that can be redelivered now.
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
-    /// Whether the group may have more messages to deliver again than `deliveries` contains, because [`due`] has
-    /// reached its `limit`, or because running transactions have locked the other messages.
+    /// Whether more deliveries may be due, because [`due`] reached its `limit` or skipped deliveries that are in use.
     pub more: bool,
 }
 
-/// Returns at most `limit` deliveries of a group in a partition whose messages can be delivered again. The deliveries
-/// that have waited longest come first.
+/// Returns at most `limit` of the group's deliveries in a partition that are due for redelivery. The deliveries that
+/// have waited longest come first.
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     let started = clock::now();
     let known = SCAN_STARTS.with_borrow(|starts| starts.get(&(gid, pid)).copied().unwrap_or_default());
@@ -239,18 +233,17 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
 struct AtWorkInPartition {
     pid: i64,
     messages: i64,
-    /// The earliest time at which the group may be able to process more messages of the partition, because a consumer's
-    /// lease ends, or because a running transaction may have returned its messages by then.
+    /// The next time to check the partition's concurrency limit: when a lease ends, or when an open transaction may
+    /// have rolled back.
     next_end: i64,
 }
 
-/// How many messages the consumers of a group are processing, sorted by partition.
+/// How many messages a group is processing in each partition, sorted by `pid`.
 pub struct AtWork(Vec<AtWorkInPartition>);
 
 impl AtWork {
-    /// Returns how many more messages the group may process if it may process at most `limit` messages at the same
-    /// time. `limit` is the maximum number of messages in the partition `pid`, or in all partitions together if `pid`
-    /// is `None`.
+    /// Returns how many more messages the group may take before it reaches the concurrency limit `limit`. The limit
+    /// applies to the partition `pid`, or to the whole queue if `pid` is `None`.
     pub fn free(&self, limit: i32, pid: Option<i64>) -> i64 {
         i64::from(limit) - self.of(pid).map(|one| one.messages).sum::<i64>()
     }
@@ -269,14 +262,13 @@ impl AtWork {
     }
 }
 
-/// Time after which a waiting consumer checks whether a transaction that has popped messages was rolled back, in
-/// microseconds. The check is necessary because a rollback wakes no consumer.
+/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
+/// Polling is necessary because a rollback wakes no consumers.
 const RECHECK: i64 = 1_000_000;
 
 thread_local! {
-    /// The lowest lease id that the next scan reads, and the time of the next full scan, which reads all leases. Most
-    /// scans skip the oldest leases, because the index may contain many ended ones, which VACUUM cannot remove while
-    /// another transaction holds an old snapshot.
+    /// The lease id at which the next scan of leases starts, and the time of the next full scan. Most scans skip the
+    /// start of the index, where ended leases pile up while an old snapshot blocks VACUUM.
     static FIRST_LEASE: Cell<(u128, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -289,9 +281,9 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
-    // Scan the deliveries twice, because one scan can miss some. The scan with `IncludingUncommitted` may miss
-    // deliveries whose rows a consumer replaces at the same time to renew its lease. The scan with `LatestSnapshot`
-    // misses deliveries that running transactions have inserted.
+    // Scan the deliveries twice, because one scan can miss some. The scan with `IncludingUncommitted` may miss a
+    // delivery whose lease is being renewed. The scan with `LatestSnapshot` misses deliveries that running transactions
+    // have inserted.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -314,7 +306,7 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
         let mut counted = AtWorkInPartition { pid: deliveries[0].0, messages: 0, next_end: i64::MAX };
         let mut upto = i64::MIN;
         for &(_, first, last, end) in deliveries {
-            // Count a message only once if its row is being replaced.
+            // Count each message once, even if the scans have found two versions of its delivery.
             counted.messages += (last - upto.max(first - 1)).max(0);
             counted.next_end = counted.next_end.min(end);
             upto = upto.max(last);

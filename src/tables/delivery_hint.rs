@@ -1,12 +1,10 @@
 //! Delivery hints: rows that tell pops in which partitions a group may find messages, sorted by time. Only
 //! `broker/delivery_hints.rs` writes delivery hints.
 //!
-//! While another transaction holds an old snapshot, VACUUM cannot remove deleted delivery hints from the index, so
-//! every scan of the index would also read the deleted ones. To avoid reading deleted delivery hints, each backend
-//! remembers for each group a time before which the group has no delivery hints, and starts the next scan at this time.
-//! A scan can skip past times without delivery hints, because a new delivery hint never has a time in the past. From
-//! time to time, a backend still scans all delivery hints of a group, because it could otherwise miss one after the
-//! clock was set back.
+//! While an old snapshot blocks VACUUM, deleted delivery hints pile up in the index and slow scans down. To skip
+//! deleted delivery hints, each backend remembers where a group's live hints begin, and starts its next scan there.
+//! Skipping the start of the index is safe, because new delivery hints are not dated in the past. From time to time, a
+//! backend still scans all delivery hints of a group, because it could otherwise miss one after the clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
@@ -19,8 +17,8 @@ use std::collections::HashMap;
 
 /// When other sessions first see a new delivery hint, its `due_at` is at most this many microseconds in the past.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans that read all delivery hints of a group, in microseconds. If a scan of all delivery
-/// hints is slow, the next one starts later, so that a backend spends at most a twentieth of its time on these scans.
+/// Minimum time between two full scans of a group's delivery hints, in microseconds. The interval grows if full scans
+/// are slow, so that they take at most a twentieth of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
@@ -66,17 +64,15 @@ impl HintScan {
 const SLOW_SCAN: i64 = 500;
 /// Approximate time that it takes to look up the delivery hints of one group, in microseconds.
 const LOOKUP_TIME: i64 = 5;
-/// If searches for a group's delivery hints are slow, [`earliest_of_all`] searches only for delivery hints that are due
-/// within this number of microseconds.
+/// How far [`earliest_of_all`] looks ahead while searches for delivery hints are slow, in microseconds.
 const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
     static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
-    /// Groups whose last search for delivery hints was slow, each with the time until which [`earliest_of_all`]
-    /// searches only for delivery hints that are due within [`SHORT_RANGE`].
+    /// For each group whose last search was slow, the time until which [`earliest_of_all`] looks only [`SHORT_RANGE`]
+    /// ahead.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
-    /// The time until which [`next_group`] does not search for groups with delivery hints, and whether its last search
-    /// was slow.
+    /// The time until which [`next_group`] suspends its searches, and whether its last search was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
 }
 
@@ -90,14 +86,12 @@ pub fn forget_scan_starts() {
 pub struct Hint {
     pub tid: Tid,
     pub due_at: i64,
-    /// The partition's key, or a negative number if the delivery hint is for many partitions: see
-    /// [`Hint::sweep_after`].
+    /// The partition's key, or a negative number if the delivery hint requests a sweep (see [`Hint::sweep_after`]).
     pub pid: i64,
 }
 
 impl Hint {
-    /// If this delivery hint is for all partitions with keys above a given key (a **sweep hint**), returns the given
-    /// key. A sweep checks all partitions of a queue one by one, for example for a new group.
+    /// If this delivery hint requests a sweep, returns the `pid` after which the sweep starts.
     pub fn sweep_after(&self) -> Option<i64> {
         (self.pid < 0).then(|| -1 - self.pid)
     }
@@ -109,8 +103,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // If inserting the delivery hint took too long, insert it again with the current time, because the scans of
-        // other backends may already skip the time `due_at`.
+        // If `due_at` is now too far in the past, insert another delivery hint with the current time, because other
+        // backends' scans may skip the first.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -119,13 +113,12 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     }
 }
 
-/// Writes a sweep hint, which makes the group check all partitions of the queue with keys above `after`.
+/// Writes a delivery hint that requests a sweep of the partitions whose `pid` is above `after`.
 pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
 
-/// Returns the group's delivery hint for a partition with exactly the time `due_at`, unless another transaction is
-/// writing or deleting this delivery hint.
+/// Returns the delivery hint with exactly this group, time and partition, unless another transaction is changing it.
 pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
@@ -138,8 +131,7 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     None
 }
 
-/// Deletes the group's delivery hint for a partition with exactly the time `due_at`, unless another transaction is
-/// writing or deleting this delivery hint.
+/// Deletes the delivery hint with exactly this group, time and partition, unless another transaction is changing it.
 pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
@@ -193,16 +185,16 @@ pub fn delete_orphans() -> i64 {
 pub struct DueHint {
     pub hint: Hint,
     /// Set if another transaction is inserting or deleting the delivery hint. If `in_progress` is set, the caller may
-    /// read the partition that the delivery hint names, but must not delete the delivery hint.
+    /// follow the delivery hint, but must not delete it.
     pub in_progress: Option<InProgress>,
-    /// Whether the group may have more delivery hints whose time has come.
+    /// Whether other delivery hints of the group may be due, too.
     pub others_wait: bool,
-    /// [`each_due`] reads only delivery hints whose time is not after `visited_until`.
+    /// The latest `due_at` that this call of [`each_due`] reads.
     pub visited_until: i64,
 }
 
-/// Calls `visit` with each delivery hint of the group whose time is not after `now`, oldest first, until `visit`
-/// returns `false`.
+/// Calls `visit` with each of the group's delivery hints that is due at `now`, oldest first, until `visit` returns
+/// `false`.
 pub fn each_due<E>(
     tables: &Tables,
     gid: i64,
@@ -256,21 +248,19 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the time of the group's oldest delivery hint, which is the time since when messages may have been waiting
-/// for the group. Returns `None` if the group has no delivery hints.
+/// Returns the time of the group's oldest delivery hint, which shows how long messages may have been waiting. Returns
+/// `None` if the group has no delivery hints.
 pub fn oldest(tables: &Tables, gid: i64) -> Option<i64> {
     let table = tables.ready().borrow();
     table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
 
-/// Finds the next group that may have delivery hints, beginning with the group `gid`, and returns its key, so that the
-/// caller can skip groups without messages. Returns `i64::MAX` if neither the group `gid` nor a group with a higher key
-/// has delivery hints. `candidates` is the number of groups that the caller would have to look up without this
-/// function.
+/// Returns the first group at or after `gid` that may have delivery hints, so that the caller can skip groups without
+/// messages. Returns `i64::MAX` if no group at or after `gid` has delivery hints. `candidates` is the number of groups
+/// that the caller would have to look up without this function.
 ///
-/// Searching for a group with delivery hints can be slow while another transaction holds an old snapshot, because
-/// VACUUM then cannot remove deleted delivery hints from the index. After two slow searches, this function stops
-/// searching for some time, and returns `gid` instead.
+/// The search can be slow while an old snapshot keeps VACUUM from removing deleted delivery hints. After two slow
+/// searches, this function stops searching for some time, and returns `gid` instead.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
@@ -287,11 +277,10 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     found
 }
 
-/// Returns the time of the group's earliest delivery hint, which is the earliest time at which the group may find
-/// messages. Returns `None` if the group has no delivery hints.
+/// Returns the time of the group's earliest delivery hint. Returns `None` if the group has no delivery hints.
 ///
-/// After two slow searches, this function temporarily ignores delivery hints that are due more than [`SHORT_RANGE`]
-/// microseconds from now. If no delivery hint is due within [`SHORT_RANGE`], returns the time at which this range ends.
+/// After two slow searches, this function temporarily looks only [`SHORT_RANGE`] ahead. If a search limited to
+/// [`SHORT_RANGE`] finds nothing, returns the end of that range.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     let begun = clock::now();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
@@ -313,8 +302,7 @@ pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     found
 }
 
-/// Returns the time of the group's first delivery hint that is due after the time `after`, or `None` if no delivery
-/// hint is due between `after` and `upto`.
+/// Returns the time of the group's first delivery hint in the range `(after, upto]`, if there is one.
 pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Option<i64> {
     let table = tables.ready().borrow();
     let keys = [
@@ -325,11 +313,10 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
 
-/// Returns the time of the group's earliest delivery hint, which is the earliest time at which the group may find
-/// messages. Returns `None` if the group has no delivery hint with a time up to `upto`.
+/// Returns the time of the group's earliest delivery hint. Returns `None` if the group has no delivery hint with a time
+/// up to `upto`.
 ///
-/// The limit `upto` makes the search faster while another transaction holds an old snapshot, because the index then
-/// contains many deleted delivery hints with times after `upto`.
+/// Stopping at `upto` avoids reading the deleted delivery hints that pile up while an old snapshot blocks VACUUM.
 pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
     let hint_scan = HintScan::begin(gid);
     let mut lowest = hint_scan.started - MAX_WRITE_DELAY;

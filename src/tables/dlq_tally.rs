@@ -1,7 +1,6 @@
-//! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text). A
-//! transaction that changes a dead letter does not update a count, but inserts a row with the difference, so that
-//! transactions do not wait for each other. Automatic maintenance, and functions that read the counts, merge all rows
-//! that count the same kind of dead letter into one row.
+//! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text).
+//! Transactions insert delta rows instead of updating a count, so that they do not wait for each other. Automatic
+//! maintenance and readers of the counts merge the delta rows of each kind of dead letter.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
@@ -14,8 +13,7 @@ use crate::tables::dead_letter_record::Record;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
-/// If more than about this many rows with counts of dead letters are unmerged, the next function that reads the counts
-/// merges the rows.
+/// Approximate number of unmerged rows at which a reader of the dead letter counts merges them.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 
 /// The number of dead letters with one kind and status.
@@ -84,9 +82,9 @@ pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
     kinds
 }
 
-/// Merges rows that count the same kind of dead letter, if the caller has read many more rows (`rows`) than would
-/// remain after merging (`groups`), or if the table `dlq_tally_filed` has many rows. The table `dlq_tally_filed` counts
-/// new dead letters, and has no index, so that inserts are fast.
+/// Merges the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. `rows` is
+/// the number of rows that the caller has read, and `groups` is how many would remain after merging. The table
+/// `dlq_tally_filed` counts new dead letters, and has no index, so that inserts are fast.
 fn merge_if_needed(rows: i64, groups: i64) {
     if transaction::may_clean_up() && (rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed()) {
         merge();
@@ -98,9 +96,8 @@ fn has_many_filed() -> bool {
     !spi::select("reading the counts of dead letters", statement, &[MAX_UNMERGED_ROWS.into()], |_| Ok(())).is_empty()
 }
 
-/// Merges the counts of dead letters with the same kind, status and minute into one row. After an hour, the numbers of
-/// dead letters are no longer kept for each minute, but only for each kind and status. Does nothing if another session
-/// is merging counts.
+/// Merges the counts of dead letters with the same kind, status and minute into one row. Per-minute counts that are
+/// over an hour old are merged into one total per kind and status. Does nothing if another session is merging counts.
 pub fn merge() {
     if !lock(Creation::Tally, IfLocked::Skip) {
         return;
@@ -136,7 +133,7 @@ pub struct Stat {
     pub approved: i64,
     pub replayed: i64,
     pub discarded: i64,
-    /// Number of dead letters (including deleted ones) whose message had been a dead letter before, and was replayed.
+    /// Number of dead letters, including deleted ones, whose message has failed again after a replay.
     pub again: i64,
     pub oldest: Option<i64>,
     pub oldest_seconds: f64,

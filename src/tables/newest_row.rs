@@ -1,11 +1,9 @@
-//! Callers often need only the newest of many rows with the same key, for example the last messages of a partition. For
-//! each key, a backend caches the index position at which it last found the newest row with this key, so that the next
-//! scan can start there.
+//! Callers often need only the newest of many rows with the same key, for example the last messages of a partition.
+//! Each backend caches the index position of each key's newest row, and starts its next scan there.
 //!
 //! A scan that starts at the cached position reads few index entries, because newer rows always have higher positions
-//! in the index. Without a cached position, a scan for the newest row with a key is slower, because it reads all
-//! entries with this key on an index page. If a scan from the cached position finds no row, the caller must scan all
-//! rows with this key.
+//! in the index. Without a cached position, a scan is slower, because it reads all of the key's entries on an index
+//! page. If a scan from the cached position finds no row, the caller must scan all rows with this key.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -1,7 +1,6 @@
-//! Reads and writes the table `parallel_cursor`, which stores which messages a consumer group has received from a
-//! partition that several of its consumers share (see [`queen_core::parallel::Received`]). If the table
-//! `parallel_cursor` has several rows for a group and a partition, the row with the highest number is the current one,
-//! even if the transaction that wrote it is still running.
+//! Reads and writes the table `parallel_cursor`, which tracks the messages that a group has received from a parallel
+//! partition (see [`queen_core::parallel::Received`]). If a cursor has several rows, the one with the highest `seq` is
+//! current, even if it is uncommitted.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
@@ -20,8 +19,8 @@ thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
 }
 
-/// Returns whether several consumers of the group can work on the partition at the same time. Consumers of a conflating
-/// group cannot share a partition, because the group gets only the newest message of each partition.
+/// Returns whether the partition is parallel for this group. No partition is parallel for a group with conflation,
+/// because such a group gets only the newest message.
 pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
     queue.options.parallel.includes(&partition.name) && !group.conflation
 }
@@ -42,8 +41,8 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
     table.scan(0, &keys, visibility)
 }
 
-/// Calls `visit` with each row of the table `parallel_cursor` for a group and a partition, newest first, until `visit`
-/// returns `false`. Includes uncommitted rows.
+/// Calls `visit` with each row of the group's cursor in a parallel partition, newest first, until `visit` returns
+/// `false`. Includes uncommitted rows.
 fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bool) {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
@@ -67,8 +66,7 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     }
 }
 
-/// Returns the newest row of the table `parallel_cursor` for a group and a partition, or `None` if the group has not
-/// read the partition yet.
+/// Returns the newest row of the group's cursor, or `None` if the group has not read this parallel partition yet.
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, |row| {
@@ -78,9 +76,8 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     newest
 }
 
-/// Returns the state of the transaction that has written a row of the table `parallel_cursor` (running, committed or
-/// rolled back), and the physical position of the row. `row` is the value of the column `seq`, which numbers the rows
-/// for a group and a partition.
+/// Returns the state of the transaction that wrote a cursor row (running, committed or rolled back), and that row's
+/// TID. The argument `row` is the `seq` of the cursor row.
 pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
@@ -116,9 +113,8 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
     drained
 }
 
-/// Inserts the next row for a group and a partition into the table `parallel_cursor`, and deletes the rows in
-/// `replaced`. The caller holds a lock that prevents other sessions from inserting a row for the same group and
-/// partition at the same time.
+/// Inserts a new row for the group's cursor in a parallel partition, and deletes the rows in `replaced`. The caller
+/// holds a lock that keeps other sessions from writing the same cursor.
 pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[Tid]) {
     let table = tables.parallel_cursor().borrow();
     let taken = next.taken_to_bytes();
@@ -162,15 +158,14 @@ pub fn remove_orphans() -> i64 {
         + partition::delete_rows_without_partition("parallel_cursor")
 }
 
-/// Moves a group to the offset `upto` in a partition that several of its consumers share. The caller has called
-/// [`lock_alone`].
+/// Moves a group to the offset `upto` in a parallel partition. The caller has called [`lock_alone`].
 pub fn replace_all(tables: &Tables, gid: i64, pid: i64, upto: i64) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);
 }
 
-/// Deletes the rows for a group and a partition from the table `parallel_cursor`. The caller has called [`lock_alone`].
+/// Deletes a group's cursor in a parallel partition. The caller has called [`lock_alone`].
 pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
@@ -183,8 +178,8 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     found.into_iter().for_each(|tid| table.delete(tid));
 }
 
-/// Prevents other pops of the group in this partition until this transaction ends. Waits until all other transactions
-/// that have received messages of the partition for this group have ended.
+/// Prevents other pops of the group in this partition until this transaction ends. Waits for all other open
+/// transactions in which the group has popped from this partition.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     lock(Creation::MoveParallelCursor(gid, pid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
@@ -203,7 +198,7 @@ fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
     None
 }
 
-/// Returns the partitions for which the table `parallel_cursor` has rows of a group, including uncommitted rows.
+/// Returns the parallel partitions in which a group has a cursor, committed or not.
 pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.parallel_cursor().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
@@ -212,8 +207,7 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     found
 }
 
-/// Returns whether any consumer group has received messages from a parallel partition of the queue (one that several
-/// consumers of a group can use at the same time), even if the transaction that has received them is still running.
+/// Returns whether any group has a cursor in a parallel partition of the queue, committed or not.
 pub fn any_of_queue(tables: &Tables, qid: i64) -> bool {
     subscription::of_queue(tables, qid).iter().any(|group| !of_group(tables, group.gid).is_empty())
 }

@@ -49,7 +49,7 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     scan.forward().map(|row| from_row(&row))
 }
 
-/// Returns at most `limit` partitions of a queue whose keys (`pid`) are above `after`, in order of creation.
+/// Returns at most `limit` of the queue's partitions with a `pid` above `after`, in order of creation.
 pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
@@ -62,8 +62,8 @@ pub fn all(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
     all_after(tables, qid, 0)
 }
 
-/// Returns all partitions of a queue whose keys (`pid`) are above `pid`, in order of creation. Reads the partitions page
-/// by page, while the caller uses the iterator.
+/// Returns the queue's partitions that were created after the partition `pid`, in order of creation. Reads the
+/// partitions page by page, while the caller uses the iterator.
 pub fn all_after(tables: &Tables, qid: i64, pid: i64) -> impl Iterator<Item = Partition> {
     let mut next = Some(pid);
     let pages = std::iter::from_fn(move || {
@@ -121,8 +121,8 @@ const MAX_ADVISORY_LOCKS: usize = 100;
 /// Prevents other transactions from dropping the queue until this transaction ends, so that this transaction can create
 /// partitions.
 ///
-/// A transaction takes advisory locks on the first [`MAX_ADVISORY_LOCKS`] queues, and locks the rows of all further
-/// queues. A row lock costs a write to the row, but needs no space in PostgreSQL's lock table.
+/// A transaction uses advisory locks for its first [`MAX_ADVISORY_LOCKS`] queues, and row locks for the rest. A row
+/// lock costs a write to the row, but needs no space in PostgreSQL's lock table.
 pub fn prevent_drop(tables: &Tables, qid: i64) {
     if transaction::count_queue_lock() <= MAX_ADVISORY_LOCKS {
         share(Creation::Partitions(qid), IfLocked::Wait);
@@ -134,9 +134,8 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 /// Returns the partition with this name, and creates it if it does not exist. If another transaction is creating the
 /// partition, waits until that transaction ends. The caller has called [`prevent_drop`].
 ///
-/// Invariant: the partitions of a queue are inserted in the order of their keys. A sweep (a pop that checks all
-/// partitions of a queue) reads partitions in the order of their keys, including uncommitted partitions, so it cannot
-/// miss a partition that another transaction creates at the same time.
+/// Invariant: the partitions of a queue are inserted in the order of their keys. A sweep reads partitions in order of
+/// `pid`, including uncommitted ones, so it cannot miss one that is being created.
 pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     loop {
         lock(Creation::PartitionKey(qid), IfLocked::Wait);
@@ -195,8 +194,7 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 /// locked.
 pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
     spi::as_owner(|client| {
-        // Ignore sweep hints, which have a negative partition key, because they do not belong to one partition, but
-        // make a pop check many partitions of a queue.
+        // Ignore rows with a negative `pid`, which are delivery hints that request a sweep.
         let gone = format!(
             "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
               AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"

@@ -30,8 +30,8 @@ struct CachedLookup {
     tenant: u128,
     name: String,
     read_at: i64,
-    /// The value of [`queue_generation`] just before this backend searched for the queue. If [`queue_generation`] no
-    /// longer returns `generation`, the cached result may be outdated.
+    /// The value of [`queue_generation`] just before this backend searched for the queue. If [`queue_generation`] has
+    /// changed, the cached queue may be outdated.
     generation: u64,
     /// The queue that was found, or `None` if it did not exist.
     queue: Option<Queue>,
@@ -122,8 +122,8 @@ pub fn lock_name(tables: &Tables, tenant: u128, name: &str) {
     loop {
         lock(name_lock(tenant, name), IfLocked::Wait);
         let Some(other) = in_progress(tables, tenant, name) else { return };
-        // Release the lock on the queue's name before waiting for the transaction that is creating or dropping the
-        // queue, because that transaction may need this lock again.
+        // Unlock the queue's name before waiting for the other transaction, because that transaction may need the lock
+        // again.
         unlock(name_lock(tenant, name));
         other.wait();
     }
@@ -158,8 +158,8 @@ fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> 
 /// Returns the queue with this name. If the queue does not exist, creates it with the default options of `interface`
 /// (the SQL functions or the Queen MQ API).
 ///
-/// Releases the lock on the name as soon as the queue's row is inserted, because a push that creates thousands of
-/// queues would otherwise fill PostgreSQL's lock table.
+/// Unlocks the queue's name right after the insert, so that creating thousands of queues does not fill PostgreSQL's
+/// lock table.
 pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Interface) -> Result<Queue> {
     if let Some(queue) = find(tables, tenant, name)? {
         return Ok(queue);
@@ -204,8 +204,7 @@ pub fn set_options(qid: i64, options: &QueueOptions) {
     spi::execute("updating queue options", statement, &[qid.into(), text.as_str().into()]);
 }
 
-/// Counts duplicate messages that queen recognised only when the transaction committed, after the push had already
-/// returned a result to the client.
+/// Counts duplicates that were detected only at commit, after their pushes had already returned.
 pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) -> Result<()> {
     if let Some(queue) = find(tables, tenant, name)? {
         tables.dropped_duplicate().borrow().insert(&[Value::Int8(queue.qid), Value::Int8(pushes)]);

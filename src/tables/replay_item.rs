@@ -18,9 +18,9 @@ pub struct Outcome {
     pub detail: Option<Value>,
 }
 
-/// Locks the next `count` dead letters of a replay plan. Returns the position in the plan and the id of each dead
-/// letter, even if the dead letter was deleted. To avoid deadlocks, locks the dead letters in the order of their ids,
-/// but returns them sorted by target partition, because all transactions must lock partitions in the same order.
+/// Locks the next `count` dead letters of a replay plan. Returns each dead letter's position in the replay plan and its
+/// id, even if the dead letter was deleted. To avoid deadlocks, locks the dead letters in order of id. Sorts the result
+/// by target partition, because all transactions must lock partitions in the same order.
 pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
     let statement = "WITH item AS MATERIALIZED ( \
               SELECT i.n, i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n >= $2 AND i.n < $2 + $3), \
@@ -38,8 +38,7 @@ pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
 
 /// Stores the outcomes of replays, adds them to the counts of their replay plan, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
-    // Restrict `n`, the position in the replay plan, to the range of positions in `outcomes`, because PostgreSQL may
-    // otherwise read all dead letters of the replay plan.
+    // The range condition on `i.n` keeps PostgreSQL from reading all items of the replay plan.
     let statement = "WITH outcome AS MATERIALIZED ( \
               SELECT * FROM jsonb_to_recordset($3) o (n int, state text, error text, detail jsonb)), \
               item AS ( \

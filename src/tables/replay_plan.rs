@@ -23,8 +23,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         tenant: read_id(&row["tenant"])?.unwrap_or_default(),
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
-        // Treat a replay plan with an unknown state, which a newer version of queen may have written, as expired, so
-        // that the plan replays nothing.
+        // A newer version of queen may have written an unknown state. Treat a replay plan in an unknown state as
+        // expired, so that it replays nothing.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),
         planned_by: row["planned_by"].value()?.unwrap_or_default(),
         approved_by: row["approved_by"].value()?,
@@ -75,7 +75,7 @@ pub fn next_at(tenant: Option<u128>) -> Option<i64> {
 }
 
 /// Returns the id of an approved replay plan that replays this dead letter to this destination, or `None` if there is
-/// no such plan. If the replay is a repair (it replaces the payload), `repair_hash` is the hash of the new payload.
+/// no such plan. For a repair, `repair_hash` is the hash of the new payload.
 pub fn find_approval(
     dlq_id: u128,
     to_queue: Option<&str>,
@@ -93,8 +93,8 @@ pub fn find_approval(
     spi::query("reading an approval", statement, &args, |row| read_id(&row[1])).pop()?
 }
 
-/// Returns how many dead letters a replay plan selects, whether the plan was changed after it was created or approved,
-/// and whether an operator must approve it.
+/// Returns a replay plan's size, whether it needs an approval, and whether it is unchanged since its creation and
+/// approval.
 pub fn contents(id: u128) -> Contents {
     let statement = "WITH plan AS MATERIALIZED ( \
               SELECT p, ARRAY(SELECT i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 ORDER BY i.n) AS ids \
@@ -165,8 +165,8 @@ pub fn approve(id: u128, actor: &str, note: Option<&str>) {
     update_approvals(id, actor);
 }
 
-/// Updates the status of a replay plan's dead letters. Until a dead letter is replayed or discarded, its status is
-/// `approved` if an approved plan is going to replay it, and otherwise `pending`.
+/// Updates the status of a replay plan's dead letters. An unresolved dead letter is `approved` while an approved replay
+/// plan is going to replay it, and `pending` otherwise.
 fn update_approvals(id: u128, actor: &str) {
     let statement = "WITH record AS MATERIALIZED ( \
               SELECT r.id, CASE WHEN EXISTS ( \
@@ -193,7 +193,7 @@ fn read_json(statement: &str, args: &[DatumWithOid<'_>]) -> Value {
     json.into_iter().flatten().next().map_or(Value::Null, |json| json.0)
 }
 
-/// Returns the outcomes of a replay plan's canary (the first dead letters, which test the replay), as JSON.
+/// Returns the outcomes of a replay plan's canary, as JSON.
 pub fn canary(plan: &Plan) -> Value {
     read_json("SELECT queen.replay_canary($1, $2)", &[uuid(plan.id).into(), plan.canary.into()])
 }

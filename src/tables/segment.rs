@@ -106,7 +106,7 @@ pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
     scan.backward().map_or(-1, |row| row.int8(1))
 }
 
-/// Deletes the rows in which [`trim`] has stored the highest deleted offset of a dropped partition.
+/// Deletes a dropped partition's rows from the table `trimmed`.
 pub fn forget_trimmed(tables: &Tables, pid: i64) {
     let table = tables.trimmed().borrow();
     trimmed_rows(&table, pid).into_iter().for_each(|tid| table.delete(tid));
@@ -134,8 +134,7 @@ pub struct Head {
     pub created_at: i64,
 }
 
-/// Calls `read` with the row of the segment that contains `offset`, or, if there is none, with the last segment before
-/// the offset.
+/// Calls `read` with the row of the last segment that begins at or before `offset`.
 fn last_from<T>(tables: &Tables, pid: i64, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
     let table = tables.segment().borrow();
     for reach in [16, 1024, i64::MAX] {
@@ -166,8 +165,8 @@ pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
 
 /// Calls `visit` with the segments that contain the offsets `from` to `upto`, in order, until `visit` returns `false`.
 ///
-/// Stops at the first missing offset, because a scan may miss a segment that is committed during the scan, but find the
-/// next one, and callers must not skip messages.
+/// Stops at the first gap in the offsets, so that callers never skip messages. A scan can see a gap if it misses a
+/// concurrently committed segment, but finds the next one.
 pub fn walk(
     tables: &Tables,
     pid: i64,
@@ -178,8 +177,7 @@ pub fn walk(
     walk_heads(tables, pid, from, upto, |_, load| visit(load()))
 }
 
-/// Calls `visit` with segments like [`walk`], but reads the messages of a segment only if `visit` calls its second
-/// argument.
+/// Like [`walk`], but loads a segment's messages only if `visit` calls the closure that it is given.
 pub fn walk_heads(
     tables: &Tables,
     pid: i64,
@@ -305,7 +303,7 @@ pub fn heads(tables: &Tables, pid: i64, mut visit: impl FnMut(&Head) -> bool) {
 }
 
 /// Calls `visit` with the segments of a partition, newest first, until `visit` returns `false`. The second argument of
-/// `visit` is the id of the transaction that has stored the segment.
+/// `visit` is the XID of the transaction that has stored the segment.
 pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32) -> bool) {
     let table = tables.segment().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
@@ -336,8 +334,7 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the partition's last row in the table `trimmed` until the next call, because a scan that runs at the same
-    // time may miss the row that this call inserts.
+    // Keep the partition's previous row in the table `trimmed`, because a concurrent scan may miss the new row.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

@@ -11,7 +11,7 @@ use crate::pg::{clock, spi, transaction};
 use queen_core::segment::transaction_hash;
 use std::collections::HashMap;
 
-/// The name of the group of all consumers that do not name a group.
+/// The name of the default group, which consumers join if they name no group.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
 /// The position at which a consumer group starts to read a partition that it has not read yet.
@@ -44,11 +44,10 @@ pub struct Subscription {
     pub qid: i64,
     pub name: String,
     /// Whether the group is **registered**, which means that it can pop without naming a partition. Only registered
-    /// groups get delivery hints (rows that tell pops in which partitions a group may find messages).
+    /// groups get delivery hints.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group gets only the newest message of each partition (conflation), which never changes after the
-    /// group was registered.
+    /// Whether the group uses conflation, which cannot change once the group is registered.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -89,12 +88,11 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
 }
 
-/// Returns the consumer groups that need delivery hints (rows that tell pops where messages are) for new messages of
-/// the queue. Includes groups that another transaction is creating, because that transaction cannot see the messages
-/// that this transaction pushes.
+/// Returns the consumer groups that need delivery hints for new messages of the queue. Includes groups that are still
+/// being created, because their creators cannot see this transaction's messages.
 ///
 /// May miss a group while another transaction is replacing the group's row. A group that `for_hints` has missed still
-/// finds the messages, because it later gets a sweep hint, which makes pops search all partitions of the queue.
+/// finds the messages in a later sweep.
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
 }
@@ -126,8 +124,7 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
     found
 }
 
-/// Returns whether a running transaction has created this group, or has registered it, so that it can pop without
-/// naming a partition.
+/// Returns whether another transaction is creating or registering this group.
 pub fn is_being_added(tables: &Tables, qid: i64, name: &str) -> bool {
     let table = tables.subscription().borrow();
     let mut scan =
@@ -169,9 +166,8 @@ pub struct NewSubscription {
 
 /// Creates a group. The caller has called [`lock_group`], and has checked that the group does not exist.
 ///
-/// If the group skips existing messages, reads the group's start time from the clock only after inserting the group's
-/// row. A push after the group's start time must find the group's row, because it would otherwise write no delivery
-/// hint for the group, and the group's pops would not find the message.
+/// For `Start::New`, takes the group's start time only after inserting the group's row. Every push after the start time
+/// must see the new group, or it would write no delivery hint and pops would miss its message.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -211,9 +207,8 @@ impl OtherColumns {
     }
 }
 
-/// Reads the row of a group, and locks it until the transaction ends. Locking the group's row is necessary even after a
-/// call of [`lock_group`], because a transaction that pauses a failing group automatically does not call
-/// [`lock_group`].
+/// Reads the row of a group, and locks it until the transaction ends. [`lock_group`] is not enough to protect the
+/// group's row, because automatic pausing does not take that lock.
 fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();
@@ -232,7 +227,7 @@ fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumn
 }
 
 /// Applies `change` to a group's row in the table `subscription`, unless `change` returns `None`. Returns whether the
-/// row has changed.
+/// group's row has changed.
 fn replace(tables: &Tables, gid: i64, change: impl FnOnce(&mut Subscription, &mut OtherColumns) -> Option<()>) -> bool {
     let Some((tid, mut subscription, mut rest)) = lock_row(tables, gid) else { return false };
     if change(&mut subscription, &mut rest).is_none() {
@@ -320,9 +315,8 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     ])
 }
 
-/// Deletes the rows of `table` that belong to consumer groups that do not exist. Rows of a group can remain after the
-/// group is dropped, or after its creation is rolled back, because pushes write rows even for groups whose creation is
-/// not committed yet.
+/// Deletes the rows of `table` that belong to consumer groups that do not exist. Orphaned rows can remain after a group
+/// is dropped or its creation is rolled back, because pushes also write rows for uncommitted groups.
 pub(super) fn delete_rows_without_group(table: &str) -> i64 {
     spi::as_owner(|client| {
         let mut n = 0;
@@ -334,8 +328,8 @@ pub(super) fn delete_rows_without_group(table: &str) -> i64 {
             gids.extend(row["gid"].value::<i64>()?);
         }
         for gid in gids {
-            // Open the tables here, and not before the SPI connection begins, because PostgreSQL frees the memory of a
-            // table's scans when the SPI connection ends.
+            // Open the tables inside the SPI connection, because closing the connection frees the memory of their
+            // scans.
             if !is_known(&Tables::default(), gid) {
                 n += client.update(&format!("DELETE FROM queen.{table} WHERE gid = $1"), None, &[gid.into()])?.len();
             }

@@ -108,9 +108,9 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     replaced.first() == Some(&Some(true))
 }
 
-/// Deletes a scheduled message, and returns its transaction id. Returns `None` if there is no scheduled message with
-/// this key, or if the message has another transaction id than `only`. If a running transaction has changed or deleted
-/// the scheduled message, waits until that transaction ends.
+/// Deletes a scheduled message, and returns its transaction id. Returns `None` if no scheduled message has this key, or
+/// if `only` is set and differs from its transaction id. If a running transaction has changed or deleted the scheduled
+/// message, waits until that transaction ends.
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
@@ -123,10 +123,9 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. To find the
-/// message, reads all scheduled messages of the queue that are due between the time in the message id and
-/// `postponed_by` microseconds later. Returns `false` if no message was deleted. If a running transaction has changed
-/// or deleted the scheduled message, waits until that transaction ends.
+/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. Searches the
+/// timers that are due up to `postponed_by` after the timestamp in the message id. Returns `false` if no message was
+/// deleted. If a running transaction has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
     let statement =
@@ -155,8 +154,7 @@ pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
 /// The times at which the next scheduled messages of a tenant are due.
 pub struct Demand {
     pub tenant: u128,
-    /// The time of the earliest scheduled message that is due, even if another transaction has locked the message, or
-    /// `None` if no scheduled message is due.
+    /// The time of the earliest due timer, locked or not, or `None` if no timer is due.
     pub due: Option<i64>,
     /// The time of the earliest scheduled message that is not due yet, or `None` if there is no such message.
     pub next: Option<i64>,
@@ -165,8 +163,7 @@ pub struct Demand {
 /// Returns when the next scheduled messages are due, for each tenant or only for the given tenant. Ignores scheduled
 /// messages that were due before the time `from`.
 pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
-    // This recursive query needs only one index lookup for each tenant with scheduled messages (timers), instead of
-    // reading all scheduled messages.
+    // This recursive query skips through the index from tenant to tenant, instead of reading all timers.
     const STATEMENT: &str = "WITH RECURSIVE s (tenant) AS ( \
             (SELECT t.tenant FROM queen.timer t WHERE ($1 IS NULL OR t.tenant = $1) AND t.due_at >= $2 \
               ORDER BY t.tenant, t.due_at LIMIT 1) \
@@ -208,8 +205,7 @@ pub fn lock_due(tenants: &[u128], from: i64, now: i64, max_timers: i64, max_byte
     spi::query("locking timers", &statement, &values, read)
 }
 
-/// Returns the physical positions of the scheduled messages' rows, which do not change while this transaction has
-/// locked the rows.
+/// Returns the `ctid` of each timer, which is stable while this transaction holds the row lock.
 fn positions(timers: &[Timer]) -> Vec<String> {
     timers.iter().map(|timer| timer.tid.clone()).collect()
 }

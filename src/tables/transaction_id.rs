@@ -40,8 +40,8 @@ fn delete_where(tables: &Tables, keys: &[Key<'_>], matches: impl Fn(&Row<'_>) ->
             }
         }
     }
-    // Skip rows that another transaction is deleting. Retention and a push that uses a message's transaction id again
-    // may delete the same row of the table `transaction_id` at the same time.
+    // Skip rows that another transaction is deleting. Retention and a push that reuses a transaction id may both try to
+    // delete the same row.
     found.retain(|&tid| table.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held);
     found.into_iter().for_each(|tid| table.delete(tid));
 }
