@@ -4,9 +4,9 @@
 //! One process, the **launcher**, starts a **worker** in each database that has work. The module [`schedule`] stores
 //! the time at which each database needs its next worker. The launcher has no database connection, because a connection
 //! would block `DROP DATABASE`, `ALTER DATABASE … RENAME` and copies of the database. A worker ends after
-//! [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to end. If a worker's database will
-//! have no work for longer than [`IDLE`], the worker ends at once. When a database without a worker has work again, the
-//! launcher starts another worker there.
+//! [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to end. A worker ends early if no
+//! work is due within [`IDLE`]. When a database without a worker has work again, the launcher starts another worker
+//! there.
 //!
 //! If the launcher was terminated or has crashed, PostgreSQL restarts it. If a worker was terminated or has crashed,
 //! the launcher starts another one.
@@ -24,8 +24,7 @@ use std::time::{Duration, Instant};
 /// Maximum number of queen's background workers that run at the same time, each in a different database. Queen's
 /// background workers count towards PostgreSQL's setting `max_worker_processes` (8 by default).
 const MAX_WORKERS: usize = 3;
-/// Maximum time that a background worker waits for more work. If its database will have no work for longer than `IDLE`,
-/// a background worker ends at once.
+/// Maximum time that a background worker waits for more work.
 const IDLE: Duration = Duration::from_secs(1);
 /// Time after which a background worker ends, even if its database has more work.
 const WORKER_LIFE: Duration = Duration::from_secs(3);
@@ -36,8 +35,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that [`queen_subscriber`] waits for a lock.
 const SUBSCRIBER_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Registers the launcher of background workers with PostgreSQL. PostgreSQL registers background workers of a library
-/// only while PostgreSQL starts, so this function does nothing if a session loads the library later.
+/// Registers the launcher of background workers with PostgreSQL. Does nothing unless the library is preloaded, because
+/// PostgreSQL registers workers only at startup.
 pub fn register() {
     if !worker::is_server_starting() {
         return;
@@ -60,8 +59,7 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
     BackgroundWorker::attach_signal_handlers(SignalWakeFlags::SIGHUP | SignalWakeFlags::SIGTERM);
     BackgroundWorker::connect_worker_to_spi(None, None);
     schedule::announce_launcher();
-    // Start one worker in each database when the launcher starts, because only a worker in the database can see whether
-    // the extension is installed there.
+    // Start a worker in every database once, because the launcher cannot see where the extension is installed.
     for database in worker::databases() {
         schedule::bring_forward(database, Duration::ZERO);
     }
@@ -97,8 +95,7 @@ fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Duration {
         }
         match Worker::start("queen_worker", database, "") {
             Some(worker) => {
-                // Postpone the database's next worker, so that the launcher does not start one worker after the other
-                // without a pause if each worker fails right after its start.
+                // Postpone the database's next worker, so that a failing worker is not restarted in a tight loop.
                 schedule::postpone(database);
                 running.push((database, worker));
             }
@@ -118,9 +115,8 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     schedule::announce_worker(database);
     let started = Instant::now();
     loop {
-        // Set the time at which the database needs its next worker before this worker does maintenance, not afterwards.
-        // While this worker is busy, another session may request the next worker for an earlier time, and setting the
-        // time afterwards would overwrite this request.
+        // Postpone the database's next worker before doing any work. Postponing the worker afterwards could overwrite
+        // an earlier start time that a session has requested meanwhile.
         schedule::postpone(database);
         let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
         let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
@@ -136,8 +132,8 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
 }
 
 /// Subscribes a consumer group to a queue, and commits. `Search::subscribe_in_worker` starts this worker, and waits for
-/// it. The worker must not wait long for a lock, because the pop that waits for the worker may hold this lock, and
-/// PostgreSQL does not detect such a deadlock.
+/// it. The worker needs a lock timeout, because the pop that waits for it may hold a lock that it needs. PostgreSQL
+/// does not detect a deadlock between a pop and its worker.
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {

@@ -28,11 +28,9 @@ static DECRYPT_IMPORTED_PAYLOADS: Switch = Switch::new(false);
 /// The tenant of a session that does not set `queen.tenant`.
 pub const DEFAULT_TENANT: u128 = 1;
 
-/// Whether `queen.tenant` had a value before the library was loaded, so that [`tenant`] must check whether the user had
-/// the right to set it.
+/// Whether `queen.tenant` was set before the library was loaded, in which case [`tenant`] must check the permission.
 static TENANT_WAS_SET: AtomicBool = AtomicBool::new(false);
-/// Whether `queen.actor` had a value before the library was loaded, so that [`actor`] must check whether the user had
-/// the right to set it.
+/// Whether `queen.actor` was set before the library was loaded, in which case [`actor`] must check the permission.
 static ACTOR_WAS_SET: AtomicBool = AtomicBool::new(false);
 
 /// Declares the extension's settings in PostgreSQL, when the library is loaded.
@@ -170,10 +168,9 @@ pub fn declare() {
     reserve_prefix();
 }
 
-/// Returns the session's tenant. Returns `PermissionDenied` if the session had no right to set `queen.tenant`, but set
-/// it before PostgreSQL loaded queen's library. When PostgreSQL loads the library, it refuses a value of `queen.tenant`
-/// that the session had no right to set, and resets the setting. A session whose `queen.tenant` was refused must not
-/// use the default tenant, because a superuser may have bound the login to another tenant.
+/// Returns the session's tenant. Returns `PermissionDenied` if the session set `queen.tenant` without permission before
+/// the library was loaded. PostgreSQL resets an unauthorized setting to its default when it loads the library. Falling
+/// back to the default tenant would be unsafe, because a superuser may have bound the login to another tenant.
 pub fn tenant() -> Result<u128> {
     if TENANT_WAS_SET.load(Relaxed) {
         if was_refused("queen.tenant") {
@@ -189,8 +186,7 @@ pub fn tenant() -> Result<u128> {
 }
 
 /// Returns the name of the actor for the audit log: the setting `queen.actor`, or the login if the setting is empty.
-/// Returns `PermissionDenied` if the session has set `queen.actor` without the right to do so, before PostgreSQL has
-/// loaded the library.
+/// Returns `PermissionDenied` if the session set `queen.actor` without permission before the library was loaded.
 pub fn actor() -> Result<String> {
     if ACTOR_WAS_SET.load(Relaxed) {
         if was_refused("queen.actor") {
@@ -227,8 +223,7 @@ pub fn processed_message_days() -> i32 {
     PROCESSED_MESSAGE_DAYS.get().max(1)
 }
 
-/// Returns whether PostgreSQL has reset the setting `name` when it loaded the library, because the session had no right
-/// to set it.
+/// Returns whether PostgreSQL has reset the setting `name` because the session had no right to set it.
 fn was_refused(name: &str) -> bool {
     let source = crate::pg::spi::read_as_owner(|client| {
         client

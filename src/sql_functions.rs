@@ -1,7 +1,7 @@
 //! The table that assigns a Rust function to each SQL function.
 //!
-//! Each Rust function gets a [`Call`], and a struct with the SQL arguments. The macro `arguments!` declares the struct,
-//! whose fields must have the same order as the arguments in `sql/functions/`.
+//! Each Rust function gets a [`Call`], and a struct with the SQL arguments. The macro `arguments!` declares an
+//! arguments struct, whose fields must be in the same order as in `sql/functions/`.
 #![allow(unsafe_code)]
 
 use crate::api;
@@ -30,9 +30,8 @@ macro_rules! export {
     };
 }
 
-/// Exports SQL functions. For example, `queen_push => Writes api::push::push;` exports the Rust function
-/// `api::push::push` as the C symbol `queen_push`, and declares that this function writes to tables, so that read-only
-/// transactions refuse it.
+/// Exports SQL functions. For example, `queen_push => Writes api::push::push;` exports `api::push::push` as the C
+/// symbol `queen_push`. A function marked `Writes` fails in read-only transactions.
 macro_rules! sql_functions {
     ($($symbol:ident => $access:ident $body:path;)*) => {
         $(export!($symbol => $access $body);)*
