@@ -17,61 +17,100 @@ pub struct Acknowledged {
     pub result: AckResult,
 }
 
-/// The acknowledgments of one request, which are all for one consumer group.
-struct Batch<'a> {
-    group: &'a str,
-    items: &'a [AckItem],
-    results: Vec<Acknowledged>,
-    /// Maps a partition key, a partition id and a lease id to the indexes of the valid acknowledgments in `items`. The
-    /// map is sorted, so that all transactions lock cursors (the positions of consumer groups in partitions) in the
-    /// same order.
-    by_cursor: BTreeMap<(i64, u128, Option<u128>), Vec<usize>>,
+/// The acknowledgments of one request that have the same partition and lease id.
+struct LeaseAcks<'a> {
+    /// Index of the request.
+    request: usize,
+    lease: Option<u128>,
+    acks: Vec<Ack<'a>>,
+    /// The index of each acknowledgment in its request.
+    positions: Vec<usize>,
 }
 
-impl<'a> Batch<'a> {
-    fn new(tables: &Tables, group: &'a str, items: &'a [AckItem]) -> Batch<'a> {
-        let mut batch = Batch { group, items, results: Vec::with_capacity(items.len()), by_cursor: BTreeMap::new() };
+/// Applies requests, each of which has the name of a consumer group and acknowledgments. Returns the results of each
+/// request. `name_request` can add the index of the failed request to an error.
+///
+/// To prevent deadlocks, first locks the cursors of all ordered partitions, and then the acknowledged messages of all
+/// parallel partitions, both in the order of group name and partition key.
+pub fn settle_all(
+    tables: &Tables,
+    tenant: u128,
+    requests: &[(&str, &[AckItem])],
+    name_request: impl Fn(usize, Error) -> Error,
+) -> Result<Vec<Vec<Acknowledged>>> {
+    let mut results = Vec::with_capacity(requests.len());
+    let mut by_cursor: BTreeMap<(&str, i64, u128), Vec<LeaseAcks<'_>>> = BTreeMap::new();
+    for (request, &(group, items)) in requests.iter().enumerate() {
+        let mut by_lease: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        let mut of_request = Vec::with_capacity(items.len());
         for (position, item) in items.iter().enumerate() {
             let mut result = AckResult::default();
             match cursor_of(tables, item) {
-                Ok(cursor) => batch.by_cursor.entry(cursor).or_default().push(position),
+                Ok(cursor) => by_lease.entry(cursor).or_default().push(position),
                 Err(error) => result.error = Some(error),
             }
-            let transaction_id = item.transaction_id.clone().unwrap_or_default();
-            batch.results.push(Acknowledged { transaction_id, result });
+            of_request.push(Acknowledged { transaction_id: item.transaction_id.clone().unwrap_or_default(), result });
         }
-        batch
+        results.push(of_request);
+        for ((pid, partition_id, lease), positions) in by_lease {
+            let acks = positions.iter().map(|&position| ack_of(&items[position])).collect();
+            by_cursor.entry((group, pid, partition_id)).or_default().push(LeaseAcks {
+                request,
+                lease,
+                acks,
+                positions,
+            });
+        }
     }
-
-    /// Applies the acknowledgments of this request. `unavailable` contains the partitions in which the consumer group's
-    /// cursor could not be locked, and the error text for acknowledgments in these partitions.
-    fn settle(
-        mut self,
-        tables: &Tables,
-        tenant: u128,
-        unavailable: &UnavailableCursors<'_>,
-    ) -> Result<Vec<Acknowledged>> {
-        for ((pid, partition_id, lease), positions) in self.by_cursor {
-            if let Some(error) = unavailable.get(&(self.group, pid)) {
-                positions.into_iter().for_each(|n| self.results[n].result = settle::refused(error));
-                continue;
-            }
-            let acks: Vec<Ack<'_>> = positions
-                .iter()
-                .map(|&n| Ack {
-                    transaction_id: self.items[n].transaction_id.as_deref().unwrap_or_default(),
-                    status: self.items[n].status,
-                    error: self.items[n].error.as_deref(),
-                    reason: self.items[n].reason.as_deref(),
-                    delay: self.items[n].delay,
-                })
-                .collect();
-            let results = settle::acks(tables, tenant, partition_id, self.group, lease, &acks)?;
-            for (n, result) in positions.into_iter().zip(results) {
-                self.results[n].result = result;
+    let mut cursors = Vec::with_capacity(by_cursor.len());
+    for ((group, _, partition_id), parts) in by_cursor {
+        let reached =
+            settle::reach(tables, tenant, partition_id, group).map_err(|e| name_request(parts[0].request, e))?;
+        cursors.push((reached, parts));
+    }
+    for (reached, mut parts) in cursors {
+        // Transactions lock the messages of a parallel partition in the order of their lease ids. An acknowledgment
+        // without a lease id can be for a message of any lease, so then all messages are locked in one step.
+        let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
+        if by_lease {
+            parts.sort_by_key(|part| part.lease);
+        }
+        for step in parts.chunk_by(|a, b| !by_lease || a.lease == b.lease) {
+            lock_messages(tables, &reached, step).map_err(|e| name_request(step[0].request, e))?;
+            for (n, LeaseAcks { request, lease, acks, positions }) in step.iter().enumerate() {
+                let settled = match &reached {
+                    // Read the cursor again, because the earlier acknowledgments may have changed it.
+                    Reached::Held(held) if n > 0 => {
+                        settle::acks(tables, tenant, held.partition.id, &held.group.name, *lease, acks)
+                    }
+                    _ => settle::acks_of_reached(tables, reached.clone(), *lease, acks),
+                };
+                for (&position, result) in positions.iter().zip(settled.map_err(|e| name_request(*request, e))?) {
+                    results[*request][position].result = result;
+                }
             }
         }
-        Ok(self.results)
+    }
+    Ok(results)
+}
+
+/// Locks the messages of all `parts` in a parallel partition. Does nothing for a single part, because applying it locks
+/// its messages in the right order.
+fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
+    let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
+    let (partition, _, group) = &**found;
+    let lease = first.lease.filter(|_| parts.iter().all(|part| part.lease == first.lease));
+    let acks: Vec<Ack<'_>> = parts.iter().flat_map(|part| &part.acks).copied().collect();
+    settle::parallel::lock_acknowledged(tables, group.gid, partition.pid, lease, &acks)
+}
+
+fn ack_of(item: &AckItem) -> Ack<'_> {
+    Ack {
+        transaction_id: item.transaction_id.as_deref().unwrap_or_default(),
+        status: item.status,
+        error: item.error.as_deref(),
+        reason: item.reason.as_deref(),
+        delay: item.delay,
     }
 }
 
@@ -92,10 +131,9 @@ fn parse_uuid(text: &str) -> Option<u128> {
     uuid::Uuid::parse_str(text).ok().map(|id| id.as_u128())
 }
 
-/// Applies acknowledgments for one consumer group. Concurrent calls of this function cannot deadlock, because all of
-/// them lock cursors (the group's positions in partitions) in the same order.
+/// Applies acknowledgments for one consumer group.
 pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
-    Batch::new(tables, group, items).settle(tables, tenant, &UnavailableCursors::new())
+    Ok(settle_all(tables, tenant, &[(group, items)], |_, e| e)?.pop().unwrap_or_default())
 }
 
 /// Applies acknowledgments of a request that names no consumer group. Uses the consumer group that has the first valid
@@ -114,40 +152,18 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -
     Ok(results)
 }
 
-/// Maps the name of a consumer group and a partition key to an error text, if the group's cursor in this partition
-/// could not be locked.
-type UnavailableCursors<'a> = BTreeMap<(&'a str, i64), &'static str>;
-
-/// Applies the acknowledgments of several requests, one request after the other.
-///
-/// To prevent deadlocks, locks all cursors in the order of group name and partition key before changing the first
-/// cursor. If a group has no cursor (position) in a partition when `settle_requests` tries to lock it, the group's
-/// acknowledgments for this partition fail, because locking a cursor that another transaction creates later could cause
-/// a deadlock.
+/// Applies the acknowledgments of several requests, with the same results as if each request were applied after the one
+/// before it. An error names the index of the request that has caused it.
 pub fn settle_requests(tables: &Tables, tenant: u128, requests: &[AckRequest]) -> Result<Vec<Vec<Acknowledged>>> {
-    let numbered = |n: usize| {
-        move |mut e: Error| {
-            e.message = format!("request {n}: {}", e.message);
-            e
-        }
+    let name_request = |n: usize, mut e: Error| {
+        e.message = format!("request {n}: {}", e.message);
+        e
     };
-    let mut batches = Vec::with_capacity(requests.len());
-    let mut cursors: BTreeMap<(&str, i64), (usize, u128)> = BTreeMap::new();
+    let mut checked = Vec::with_capacity(requests.len());
     for (n, request) in requests.iter().enumerate() {
         let group = request.consumer_group.as_deref().unwrap_or(QUEUE_MODE);
-        names::check_group(group).map_err(|e| numbered(n)(e.into()))?;
-        let batch = Batch::new(tables, group, &request.items);
-        for &(pid, partition_id, _) in batch.by_cursor.keys() {
-            cursors.entry((group, pid)).or_insert((n, partition_id));
-        }
-        batches.push(batch);
+        names::check_group(group).map_err(|e| name_request(n, e.into()))?;
+        checked.push((group, request.items.as_slice()));
     }
-    let mut unavailable = UnavailableCursors::new();
-    for ((group, pid), (n, partition_id)) in cursors {
-        if let Reached::Refused(error) = settle::reach(tables, tenant, partition_id, group).map_err(numbered(n))? {
-            unavailable.insert((group, pid), error);
-        }
-    }
-    let settle = |(n, batch): (usize, Batch<'_>)| batch.settle(tables, tenant, &unavailable).map_err(numbered(n));
-    batches.into_iter().enumerate().map(settle).collect()
+    settle_all(tables, tenant, &checked, name_request)
 }

@@ -48,7 +48,8 @@ pub fn drop_group(
 /// Deletes the cursors of groups that have the same name in different queues, and the delivery hints, which tell the
 /// groups' pops where messages are. The caller has called [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
-    let removed = remove_cursors(tables, groups);
+    // To avoid deadlocks, handle ordered partitions before parallel ones, as acknowledgments do.
+    let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
         // Wake the consumers that wait for messages of the dropped group, because their next pop creates the group
@@ -69,14 +70,6 @@ fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i6
 /// be creating cursors.
 fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut removed = 0;
-    for group in groups {
-        for pid in parallel_cursor::of_group(tables, group.gid) {
-            parallel_cursor::lock_alone(tables, group.gid, pid);
-            delivery::remove_all(tables, group.gid, pid);
-            parallel_cursor::remove(tables, group.gid, pid);
-            removed += 1;
-        }
-    }
     loop {
         let mut cursors: Vec<(i64, i64)> = Vec::new();
         for group in groups {
@@ -97,6 +90,23 @@ fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
             }
         }
     }
+}
+
+/// Deletes the cursors and deliveries of these consumer groups in parallel partitions, and returns the number of
+/// cursors. To avoid deadlocks, locks them in the order of group name and partition key.
+pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
+    let mut cursors = Vec::new();
+    for group in groups {
+        cursors
+            .extend(parallel_cursor::of_group(tables, group.gid).into_iter().map(|pid| (&group.name, pid, group.gid)));
+    }
+    cursors.sort_unstable();
+    for &(_, pid, gid) in &cursors {
+        parallel_cursor::lock_alone(tables, gid, pid);
+        delivery::remove_all(tables, gid, pid);
+        parallel_cursor::remove(tables, gid, pid);
+    }
+    cursors.len() as i64
 }
 
 /// Drops the groups of a queue that have waiting messages, but have not popped for `groupIdleSeconds`. Skips groups

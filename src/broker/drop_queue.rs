@@ -1,6 +1,7 @@
 //! Drops a queue with all its data.
 
 use crate::broker::delivery_hints;
+use crate::broker::drop_group::remove_parallel_cursors;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::invalidation::queues_changed;
 use crate::pg::row::IfLocked;
@@ -8,7 +9,7 @@ use crate::pg::table::Tables;
 use crate::pg::{spi, transaction};
 use crate::tables::cursor::{self, LockedCursor};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{dead_letter, dlq_event, parallel_cursor, partition, subscription, timer};
+use crate::tables::{dead_letter, dlq_event, partition, subscription, timer};
 use queen_core::options::QueueOptions;
 
 /// Drops a queue with its messages, scheduled messages (timers), groups and dead letters. Returns `false` if there is
@@ -29,8 +30,8 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
 }
 
 /// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the queue's rows in
-/// the tables `ready` and `cursor`, and then all partitions in order of name. Transactions that acknowledge and push
-/// messages also lock cursors first, and then partitions in order of name.
+/// the tables `ready`, `cursor` and `delivery`, and then all partitions in order of name. Transactions that acknowledge
+/// and push messages also lock the partitions last.
 fn drop_locked(tables: &Tables, queue: &Queue) {
     // Delete dead letters before locking partitions, because a replay also locks the dead letter before the partition.
     // The second `purge` deletes the dead letters that other transactions have created since the first one.
@@ -39,11 +40,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
     queues_changed();
     delivery_hints::remove_of_queue(queue.qid);
     lock_cursors(tables, queue.qid);
-    for group in subscription::of_queue(tables, queue.qid) {
-        for pid in parallel_cursor::of_group(tables, group.gid) {
-            parallel_cursor::lock_alone(tables, group.gid, pid);
-        }
-    }
+    remove_parallel_cursors(tables, &subscription::of_queue(tables, queue.qid));
     partition::prevent_creation(queue.qid);
     delete(
         queue.qid,

@@ -5,7 +5,6 @@ use crate::broker::depth::each_partition;
 use crate::broker::progress::start_of;
 use crate::broker::progress::{ReceivedMessages, StoredRange};
 use crate::error::Result;
-use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::timestamp::iso;
@@ -29,7 +28,9 @@ pub enum Target {
 /// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In each
 /// partition in which the group is moved, ends the group's leases, and resets the delivery counts and failure counts of
 /// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors (its positions
-/// in the partitions) in the order of partition keys. Returns the number of partitions in which the group was moved.
+/// in the partitions) in the order of partition keys, those of ordered partitions first.
+///
+/// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
     let group = subscription::find(tables, queue.qid, group_name).unwrap_or_else(|| {
         subscription::lock_group(queue.qid, group_name);
@@ -43,13 +44,9 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
             subscription::create(tables, queue.qid, group_name, new)
         })
     });
-    let moved = match only {
-        Some(partition) => {
-            move_cursor(tables, &group, partition, target);
-            1
-        }
-        None => move_all(tables, queue, &group, target),
-    };
+    let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
+    move_cursors(tables, &group, &pids, target);
+    let moved = pids.len() as i64;
     let to = match target {
         Target::End => "end".to_owned(),
         Target::Time(time) => time_text(time),
@@ -63,16 +60,17 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     moved
 }
 
-fn move_all(tables: &Tables, queue: &Queue, group: &Subscription, target: Target) -> i64 {
-    let (mut moved, mut after) = (0, 0);
+/// Returns the keys of the queue's committed partitions in ascending order. Writes a delivery hint for each uncommitted
+/// partition, so that the group finds its messages later.
+fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) -> Vec<i64> {
+    let (mut pids, mut after) = (Vec::new(), 0);
     loop {
         let page = partition::after_with_uncommitted(tables, queue.qid, after, PAGE);
-        let Some((last, _)) = page.last() else { return moved };
+        let Some((last, _)) = page.last() else { return pids };
         after = last.pid;
         for (partition, uncommitted) in &page {
             if !uncommitted {
-                move_cursor(tables, group, partition, target);
-                moved += 1;
+                pids.push(partition.pid);
             } else if group.registered {
                 delivery_hints::add_for_new_partition(tables, group.gid, partition.pid);
             }
@@ -102,7 +100,7 @@ pub fn preview(
     let group = subscription::find(tables, queue.qid, group_name);
     let mut effect = Effect::default();
     let mut add = |partition: &Partition, stored: &StoredRange| {
-        let upto = committed_after(tables, partition.pid, target, stored.first - 1, stored.last);
+        let upto = committed_after(tables, partition.pid, target, stored);
         let unsettled = match &group {
             Some(group) => unsettled(tables, group, partition, stored)?,
             None => vec![(stored.first, stored.last)],
@@ -143,35 +141,49 @@ fn unsettled(
 }
 
 /// Returns the offset of the group's last settled message if [`seek`] moves the group to `target`.
-fn committed_after(tables: &Tables, pid: i64, target: Target, trimmed: i64, end: i64) -> i64 {
+fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
+    let (trimmed, end) = (stored.first - 1, stored.last);
     match target {
         Target::End => end,
         Target::Time(time) => segment::first_since(tables, pid, time).map_or(end, |base| base - 1).max(trimmed),
     }
 }
 
-fn move_cursor(tables: &Tables, group: &Subscription, partition: &Partition, target: Target) {
-    let moved_in_parallel = parallel_cursor::newest(tables, group.gid, partition.pid).is_some();
-    if moved_in_parallel {
-        parallel_cursor::lock_alone(tables, group.gid, partition.pid);
-        delivery::remove_all(tables, group.gid, partition.pid);
-    }
-    let before = match cursor::lock_newest(tables, group.gid, partition.pid, IfLocked::Wait) {
-        LockedCursor::Held(cursor) => *cursor,
-        LockedCursor::Missing | LockedCursor::Busy => Cursor::initial(group.gid, partition.pid, -1),
-    };
-    let trimmed = segment::trimmed(tables, partition.pid);
-    let end = segment::tail(tables, partition.pid, Visibility::CommittedNow).offset;
-    let committed = committed_after(tables, partition.pid, target, trimmed, end);
-    if moved_in_parallel {
-        parallel_cursor::replace_all(tables, group.gid, partition.pid, committed);
-        if group.registered && end > committed {
-            delivery_hints::add_for_returned(tables, group.gid, partition.pid, clock::now());
+fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
+    let mut parallel = Vec::new();
+    for &pid in pids {
+        // Lock the cursor first, because a pop that has locked it may be making the partition parallel for the group.
+        let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
+        if parallel_cursor::newest(tables, group.gid, pid).is_some() {
+            if let LockedCursor::Missing = locked {
+                cursor::cancel_creation(group.gid, pid);
+            }
+            parallel.push(pid);
+        } else if let LockedCursor::Held(cursor) = locked {
+            move_ordered(tables, group, &cursor, target);
+        } else {
+            move_ordered(tables, group, &Cursor::initial(group.gid, pid, -1), target);
         }
-        return;
     }
+    for pid in parallel {
+        move_parallel(tables, group, pid, target);
+    }
+}
+
+fn move_parallel(tables: &Tables, group: &Subscription, pid: i64, target: Target) {
+    parallel_cursor::lock_alone(tables, group.gid, pid);
+    delivery::remove_all(tables, group.gid, pid);
+    let stored = StoredRange::read(tables, pid);
+    let committed = committed_after(tables, pid, target, &stored);
+    parallel_cursor::replace_all(tables, group.gid, pid, committed);
+    if group.registered && stored.last > committed {
+        delivery_hints::add_for_returned(tables, group.gid, pid, clock::now());
+    }
+}
+
+fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: Target) {
     let mut after = before.clone();
-    after.committed = committed;
+    after.committed = committed_after(tables, before.pid, target, &StoredRange::read(tables, before.pid));
     after.lease = None;
     after.retries = 0;
     after.failing_since = None;

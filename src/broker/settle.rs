@@ -72,7 +72,18 @@ pub fn acks(
     lease: Option<u128>,
     acks: &[Ack<'_>],
 ) -> Result<Vec<AckResult>> {
-    let Held { cursor, partition, queue, group } = match reach(tables, tenant, partition_id, group)? {
+    acks_of_reached(tables, reach(tables, tenant, partition_id, group)?, lease, acks)
+}
+
+/// Applies acknowledgments like [`acks`]. This transaction must not have changed the cursor since [`reach`] returned
+/// `reached`.
+pub fn acks_of_reached(
+    tables: &Tables,
+    reached: Reached,
+    lease: Option<u128>,
+    acks: &[Ack<'_>],
+) -> Result<Vec<AckResult>> {
+    let Held { cursor, partition, queue, group } = match reached {
         Reached::Held(held) => *held,
         Reached::Parallel(found) => {
             let (partition, queue, group) = &*found;
@@ -130,6 +141,7 @@ pub fn refused(why: &'static str) -> AckResult {
     AckResult { error: Some(why), ..AckResult::default() }
 }
 
+#[derive(Clone)]
 pub enum Reached {
     Held(Box<Held>),
     /// Several consumers of the group can work on the partition at the same time, so acknowledgments lock only the rows
@@ -172,6 +184,7 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
 }
 
 /// A consumer group's cursor (its position and lease in a partition), which this transaction has locked.
+#[derive(Clone)]
 pub struct Held {
     pub cursor: Cursor,
     pub partition: Partition,

@@ -1,7 +1,7 @@
 //! Pushes, acknowledges, schedules and cancels messages in one call: either all operations succeed, or none has an
 //! effect.
 
-use crate::broker::ack_batch::settle_batch;
+use crate::broker::ack_batch::settle_all;
 use crate::broker::append::append;
 use crate::broker::message::{Push, TransactionPhase};
 use crate::broker::push;
@@ -72,8 +72,7 @@ fn run_operations(
     interface: Interface,
 ) -> std::result::Result<Vec<Done>, Undone> {
     let tables = Tables::default();
-    // The acknowledgments of each consumer group, with their positions in the request. The map is sorted by group name,
-    // because all transactions must lock the groups' cursors (positions in partitions) in this order.
+    // The acknowledgments of each consumer group, with their positions in the request.
     let mut acks: BTreeMap<String, (Vec<usize>, Vec<AckItem>)> = BTreeMap::new();
     let (mut push_positions, mut pushes) = (Vec::new(), Vec::new());
     for (position, operation) in request.operations.into_iter().enumerate() {
@@ -101,8 +100,9 @@ fn run_operations(
     // To avoid deadlocks, lock scheduled messages first, then the cursors of consumer groups, then partitions. A
     // transaction that calls `queen.ack` and `queen.push` also locks partitions last, because it appends the pushed
     // messages when it commits.
-    for (group, (positions, items)) in &acks {
-        for (position, acknowledged) in positions.iter().zip(settle_batch(&tables, tenant, group, items)?) {
+    let requests: Vec<_> = acks.iter().map(|(group, (_, items))| (group.as_str(), items.as_slice())).collect();
+    for ((positions, _), of_group) in acks.values().zip(settle_all(&tables, tenant, &requests, |_, e| e)?) {
+        for (position, acknowledged) in positions.iter().zip(of_group) {
             let (transaction_id, result) = (acknowledged.transaction_id, acknowledged.result);
             if !result.success {
                 return Err(refused_ack(&transaction_id, result.error.unwrap_or("rejected")));

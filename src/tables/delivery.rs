@@ -4,7 +4,7 @@
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
+use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::tables::{partition, subscription};
@@ -118,38 +118,23 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
     }
 }
 
-/// Returns the deliveries of a lease, sorted by partition and offset, because all transactions must lock them in this
-/// order.
+/// Returns the deliveries of a lease, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
-    // If the first scan finds nothing, scan again with the slower `LatestSnapshot`, because the first scan may miss
-    // rows that another transaction is replacing.
-    for visibility in [Visibility::CommittedNow, Visibility::LatestSnapshot] {
-        let mut found = all(tables, 1, lease_key(lease), visibility);
-        if !found.is_empty() {
-            found.sort_unstable_by_key(|delivery| (delivery.pid, delivery.first));
-            return found;
-        }
-    }
-    Vec::new()
+    all(tables, 1, &[eq(1, Value::Uuid(lease))])
 }
 
-fn lease_key(lease: u128) -> [(i16, Value<'static>); 1] {
-    [(1, Value::Uuid(lease))]
-}
-
+/// Returns the deliveries of a group in a partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
-    all(tables, 0, [(1, Value::Int8(gid)), (2, Value::Int8(pid))], Visibility::LatestSnapshot)
+    all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
-fn all<const N: usize>(
-    tables: &Tables,
-    index: usize,
-    keys: [(i16, Value<'static>); N],
-    visibility: Visibility,
-) -> Vec<Delivery> {
+fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
-    let mut scan = table.scan(index, &keys.map(|(column, value)| eq(column, value)), visibility);
-    std::iter::from_fn(|| read(&mut scan)).collect()
+    // A scan without a snapshot could miss some of the rows that another transaction replaces to renew their lease.
+    let mut scan = table.scan(index, keys, Visibility::LatestSnapshot);
+    let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
+    found.sort_unstable_by_key(|delivery| (delivery.pid, delivery.lease, delivery.first));
+    found
 }
 
 /// If a row is inserted into the table `delivery` more than this many microseconds after its `due_at`, most searches
@@ -337,9 +322,11 @@ pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
             return;
         }
         for delivery in &found {
-            if lock(tables, delivery, IfLocked::Wait) == Lock::Held {
-                delete(tables, delivery);
+            if lock(tables, delivery, IfLocked::Wait) != Lock::Held {
+                // Read the rows again, because the replacement of this row must be locked before the later rows.
+                break;
             }
+            delete(tables, delivery);
         }
     }
 }

@@ -206,8 +206,13 @@ fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
 /// Returns the partitions for which the table `parallel_cursor` has rows of a group, including uncommitted rows.
 pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.parallel_cursor().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
-    let mut found: Vec<i64> = std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))).collect();
+    let mut found = Vec::new();
+    // The first scan may miss a row that a pop is replacing, and the second one misses uncommitted rows.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], visibility);
+        found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))));
+    }
+    found.sort_unstable();
     found.dedup();
     found
 }

@@ -3,6 +3,7 @@
 use crate::first_contact::{drain, sessions};
 use queen_tests::session::{Session, batch, describe, quote};
 use queen_tests::shared_cluster;
+use serde_json::{Value, json};
 
 /// Calls that lock all cursors of a lease or of a group.
 const CALLS: [&str; 9] = [
@@ -160,6 +161,106 @@ async fn renewing_several_leases_does_not_deadlock() {
     ];
     calls.extend(renew_in_both_orders(leases));
     check_pairs(&sessions, &calls, "pid").await;
+}
+
+/// Leases four messages of each partition to the groups `g` and `h`, and completes the second one in `Default`. This
+/// partition is parallel, and has the lowest key. Returns calls that lock the leased messages.
+async fn calls_for_ordered_and_parallel_partitions(db: &Session) -> Vec<String> {
+    db.run(r#"SELECT queen.configure('q', '{"parallel": "default"}')"#).await;
+    let mut acks = Vec::new();
+    for (partition, batches) in [("Default", &[3, 1][..]), ("ordered", &[4])] {
+        db.append("q", partition, &["a", "b", "c", "d"]).await;
+        for group in ["h", "g"] {
+            // The later lease ends earlier.
+            for batch in batches {
+                let pop = format!("'q', '{group}', {batch}, '{partition}', lease_seconds => {batch} * 3600");
+                for message in db.pop(&format!("{pop}, subscription_mode => 'all'")).await {
+                    acks.push(json!({
+                        "type": "ack", "consumerGroup": group, "transactionId": message.transaction_id,
+                        "partitionId": message.partition_id, "leaseId": message.lease,
+                    }));
+                }
+            }
+        }
+    }
+    // Split the first lease of each group into two rows.
+    db.run(&format!("SELECT queen.transaction('{}')", json!([acks.remove(5), acks.remove(1)]))).await;
+    acks.reverse();
+    let requests: Value =
+        acks.iter().map(|ack| json!({"consumerGroup": ack["consumerGroup"], "acknowledgments": [ack]})).collect();
+    let of_group: Value = acks.iter().filter(|ack| ack["consumerGroup"] == "g").cloned().collect();
+    let mut one_without_lease = of_group.clone();
+    one_without_lease[4]["leaseId"] = Value::Null;
+    vec![
+        format!("SELECT queen.ack_batch('{of_group}', 'g')"),
+        format!("SELECT queen.ack_batch('{one_without_lease}', 'g')"),
+        format!("SELECT queen.ack_many_json('{requests}')"),
+        format!("SELECT queen.transaction('{}')", Value::from(acks)),
+        "SELECT queen.seek('q', 'g', to_end => true)".to_owned(),
+        "SELECT queen.drop_consumer_group('g')".to_owned(),
+        "SELECT queen.drop_queue('q')".to_owned(),
+    ]
+}
+
+/// Stops each call at each row that it locks, and checks that the call has not locked a later row yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_lock_cursors_then_deliveries_then_partitions() {
+    let sessions = sessions(3).await;
+    let [observer, holder, caller] = sessions.as_slice() else { panic!("three sessions") };
+    let calls = calls_for_ordered_and_parallel_partitions(observer).await;
+    let mut locks = Vec::new();
+    for (table, order) in [
+        ("cursor", "JOIN queen.subscription s USING (gid) ORDER BY s.name, pid"),
+        ("delivery", "JOIN queen.subscription s USING (gid) ORDER BY s.name, pid, lease_id, first_offset"),
+        ("partition", "ORDER BY name"),
+    ] {
+        for row in observer.rows(&format!("SELECT t.ctid FROM queen.{table} t {order}")).await {
+            let place = row[0].as_deref().expect("a ctid");
+            locks.push(format!("SELECT FROM queen.{table} WHERE ctid = '{place}' FOR UPDATE NOWAIT"));
+        }
+    }
+    let mut wrong = Vec::new();
+    for call in &calls {
+        let mut stops = 0;
+        for (n, lock) in locks.iter().enumerate() {
+            holder.run(&format!("BEGIN; {lock}")).await;
+            let (started, waits) = caller.start_and_watch(observer, &format!("BEGIN; {call}; ROLLBACK")).await;
+            stops += usize::from(waits);
+            if let Err(e) = holder.try_rows(&locks[n..].join(";")).await {
+                wrong.push(format!("{call:.32} waits for row {n}: {}", describe(&e)));
+            }
+            holder.run("ROLLBACK").await;
+            started.result().await;
+        }
+        assert!(stops >= 4, "locks too few rows: {call}");
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// A call waits for a delivery that another transaction replaces. A third transaction may lock the replacement first,
+/// so the call must not lock later deliveries before it has the replacement.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_lock_the_replacement_of_a_delivery_before_later_deliveries() {
+    let sessions = sessions(4).await;
+    let [observer, holder, renewer, caller] = sessions.as_slice() else { panic!("four sessions") };
+    calls_for_ordered_and_parallel_partitions(observer).await;
+    let lock = |offset: i64| {
+        format!(
+            "SELECT lease_id FROM queen.delivery d JOIN queen.subscription s USING (gid)
+              WHERE s.name = 'g' AND first_offset = {offset} FOR UPDATE OF d SKIP LOCKED"
+        )
+    };
+    let lease = observer.one(&lock(0)).await;
+    for call in [format!("queen.ack_lease('{lease}')"), "queen.drop_consumer_group('g')".to_owned()] {
+        holder.run(&format!("BEGIN; {}", lock(2))).await;
+        renewer.run(&format!("BEGIN; SELECT queen.renew_lease('{lease}', 86400)")).await;
+        let (started, _) = caller.start_and_watch(observer, &format!("BEGIN; SELECT {call}; ROLLBACK")).await;
+        renewer.run("COMMIT").await;
+        observer.wait_for(&format!("SELECT {} = ANY (pg_blocking_pids({}))", holder.pid, caller.pid)).await;
+        assert_eq!(observer.one(&lock(0)).await, "", "{call} has not locked the replacement");
+        holder.run("ROLLBACK").await;
+        started.result().await;
+    }
 }
 
 /// A queue is dropped and created again while pushes to it and another queue wait for a partition of the other one.

@@ -132,3 +132,31 @@ async fn first_pop_ends_in_a_transaction_that_has_locked_the_consumer_groups() {
     assert_eq!(session.pop("'q'").await[0].transaction_id, "a");
     session.run("COMMIT").await;
 }
+
+/// Regression: an acknowledgment missed some rows of its lease if a renewal committed while it was reading them.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgment_finds_all_messages_of_a_lease_that_is_being_renewed() {
+    const ROWS: i64 = 500;
+    let sessions = crate::first_contact::sessions(2).await;
+    let [consumer, renewer] = sessions.as_slice() else { panic!("two sessions") };
+    consumer.run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    consumer.run(&format!("SELECT queen.push('q', '1') FROM generate_series(1, 2 * {ROWS})")).await;
+    // Completing every second message leaves a row for each of the others.
+    let lease = consumer
+        .one(&format!(
+            "SELECT lease_id, queen.ack_batch(jsonb_agg(jsonb_build_object(
+                      'transactionId', transaction_id, 'partitionId', partition_id, 'leaseId', lease_id)))
+               FROM queen.pop('q', batch => 2 * {ROWS}, lease_seconds => 3600) WHERE \"offset\" % 2 = 0 GROUP BY lease_id"
+        ))
+        .await;
+    let complete = format!("BEGIN; SELECT queen.ack_lease('{lease}'); ROLLBACK");
+    for round in 0..60 {
+        // With free space at the start of the table, the index lists the new rows before the old ones.
+        renewer.run("VACUUM queen.delivery").await;
+        renewer.run(&format!("BEGIN; SELECT queen.renew_lease('{lease}', 3600)")).await;
+        // The count delays the commit by a different time in each round.
+        let commit = format!("SELECT count(*) FROM generate_series(1, {round} * 20); COMMIT");
+        let (completed, ()) = tokio::join!(consumer.number(&complete), renewer.run(&commit));
+        assert_eq!(completed, ROWS, "round {round}");
+    }
+}

@@ -31,12 +31,8 @@ pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>
 
 fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Option<Vec<AckResult>>> {
     let Consumer { tables, partition, group, .. } = *consumer;
-    let (gid, pid, now) = (group.gid, partition.pid, clock::now());
-    let mut leased = match lease {
-        Some(lease) => delivery::of_lease(tables, lease),
-        None => delivery::of_partition(tables, gid, pid),
-    };
-    leased.retain(|delivery| (delivery.gid, delivery.pid) == (gid, pid) && delivery.is_leased(now));
+    let now = clock::now();
+    let leased = leased(tables, group.gid, partition.pid, lease, now);
     if lease.is_some() && leased.is_empty() {
         return Ok(Some(vec![refused(INVALID_LEASE); acks.len()]));
     }
@@ -98,6 +94,34 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
         None => consumer.result_of_other(ack),
     };
     acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
+}
+
+/// Returns the group's deliveries in a partition that have the valid lease `lease`, or any valid lease if `lease` is
+/// `None`.
+fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) -> Vec<Delivery> {
+    let mut leased = match lease {
+        Some(lease) => delivery::of_lease(tables, lease),
+        None => delivery::of_partition(tables, gid, pid),
+    };
+    leased.retain(|delivery| (delivery.gid, delivery.pid) == (gid, pid) && delivery.is_leased(now));
+    leased
+}
+
+/// Locks the deliveries of the acknowledged messages, so that the caller can apply the acknowledgments in any order
+/// without a deadlock. Searches all leases of the group in the partition if `lease` is `None`.
+pub fn lock_acknowledged(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
+    loop {
+        let leased = leased(tables, gid, pid, lease, clock::now());
+        let stored = stored(tables, &leased)?;
+        let spans = spans(&leased, &stored, acks.len())?;
+        let mut acknowledged = BTreeSet::new();
+        for ack in acks {
+            acknowledged.extend(find(&spans, ack.transaction_id)?.map(|(at, _)| at));
+        }
+        if acknowledged.into_iter().all(|at| delivery::lock(tables, &leased[at], IfLocked::Wait) == Lock::Held) {
+            return Ok(());
+        }
+    }
 }
 
 /// For each row in `deliveries`, reads the segments that contain the row's messages.
@@ -247,8 +271,9 @@ fn change_lease(
                 }
                 Lock::Busy => {}
                 Lock::Gone => {
+                    // Read the rows again, because the replacement of this row must be locked before the later rows.
                     is_complete = false;
-                    continue;
+                    break;
                 }
             }
             changed.push(delivery);
