@@ -120,7 +120,7 @@ impl Adapter for Queen {
         let g = &ctx.groups[group];
         if self.next {
             // The short timeout lets the harness stop the consumer.
-            let next = c.prepare(&format!("CALL queen.next('q', '{g}', $1, batch => $2, timeout_ms => 100)")).await?;
+            let next = c.prepare(&format!("CALL queen.next('q', '{g}', $1, batch => $2, timeout_ms => 1000)")).await?;
             return Ok(Box::new(Next { c, next, lease: None, n: 0 }));
         }
         let pop = c.prepare(&format!(

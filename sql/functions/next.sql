@@ -6,7 +6,7 @@
 -- first complete the messages before the failed one with queen.ack.
 --
 -- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
--- are delivered together. Meanwhile, commits wake no other consumer of the group. This needs less CPU time and disk space
+-- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
 -- per message than a pop for each message.
 --
 -- Arguments:
@@ -26,7 +26,7 @@
 -- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
 --         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
--- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps.
+-- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
 CREATE PROCEDURE queen.next(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',

@@ -9,11 +9,10 @@ use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Json, arguments};
 use crate::pg::function_call::Call;
-use crate::pg::procedure::{self, Commits};
+use crate::pg::procedure;
 use crate::pg::table::Tables;
 use crate::pg::waiters::{self, Waiter};
 use crate::settings;
-use crate::tables::queue;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 use queen_core::options::Interface;
@@ -38,9 +37,9 @@ arguments! {
 const RETRY_PAUSE_MS: i64 = 5;
 
 thread_local! {
-    /// Whether the last `next` of this session returned as many messages as its caller wanted. If `WAS_FULL` is true,
-    /// the queue probably has more messages, so the next call need not wait until more arrive.
-    static WAS_FULL: Cell<bool> = const { Cell::new(false) };
+    /// The tenant, name and key of the queue from which this session's last `next` returned fewer messages than its
+    /// caller wanted. The next call lets messages gather in this queue, because the queue was empty.
+    static EMPTIED_QUEUE: Cell<Option<(u128, String, i64)>> = const { Cell::new(None) };
 }
 
 /// The arguments of a call, copied, because the first commit of the procedure may free the memory of its arguments.
@@ -67,16 +66,30 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
     let end = clock::now() + i64::from(arguments::not_negative(args.timeout_ms, "timeout_ms", 30_000)?) * 1000;
     let mut completed = None;
     let delivered = procedure::with_commits(|commits| -> Result<_> {
-        if args.lease_id.is_some() && !WAS_FULL.get() {
-            consumer.gather(commits, end)?;
+        let mut to_complete = args.lease_id;
+        let mut complete = |tables: &Tables| -> Result<()> {
+            if let Some(lease) = to_complete.take() {
+                completed = Some(settle::whole_lease(tables, consumer.tenant, lease)?);
+            }
+            Ok(())
+        };
+        let mut qid = consumer.emptied_queue();
+        if let Some(qid) = qid.filter(|_| args.lease_id.is_some() && consumer.gathers()) {
+            if waiters::another_gathers(qid, &consumer.group) {
+                // Complete the messages first, because this consumer may now sleep for a long time.
+                commits.with_snapshot(|| complete(&Tables::default()))?;
+                commits.commit();
+                consumer.gather_after_first_message(qid, end);
+            } else {
+                waiters::gather(qid, &consumer.group, i64::from(consumer.gather_ms), end);
+            }
         }
         let mut may_have_messages = false;
         loop {
             let delivered = commits.with_snapshot(|| {
-                if let Some(lease) = args.lease_id.filter(|_| completed.is_none()) {
-                    completed = Some(settle::whole_lease(&Tables::default(), consumer.tenant, lease)?);
-                }
-                consumer.take()
+                let tables = Tables::default();
+                complete(&tables)?;
+                consumer.take(&tables)
             })?;
             if delivered.is_some() || clock::now() >= end {
                 return Ok(delivered);
@@ -87,9 +100,12 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
                 Waiter::new(&[], &consumer.group).sleep(RETRY_PAUSE_MS);
             }
             let queues = std::slice::from_ref(&consumer.queue);
-            may_have_messages = !wait::until_ready(commits, consumer.tenant, queues, &consumer.group, end)?.is_empty();
-            if may_have_messages {
-                consumer.gather(commits, end)?;
+            let ready = wait::until_ready(commits, consumer.tenant, queues, qid.as_slice(), &consumer.group, end)?;
+            may_have_messages = !ready.is_empty();
+            qid = ready.first().map(|queue| queue.qid);
+            if let Some(qid) = qid.filter(|_| consumer.gathers()) {
+                commits.commit();
+                consumer.gather_after_first_message(qid, end);
             }
         }
     })?;
@@ -113,35 +129,39 @@ fn gather_ms(value: Option<i32>) -> Result<i32> {
 impl Consumer {
     /// Delivers messages of any number of partitions. Returns the lease and the messages as a JSON array, or `None` if
     /// there is no message.
-    fn take(&self) -> Result<Option<(Option<u128>, String)>> {
-        let tables = Tables::default();
+    fn take(&self, tables: &Tables) -> Result<Option<(Option<u128>, String)>> {
         let request = ClaimRequest::new(self.batch, self.lease_seconds, false, None);
         let any_number_of_partitions = 0;
         let start = pop::start(None, None)?;
-        let mut search = Search::new(&tables, &self.group, request, start, any_number_of_partitions, None)?;
+        let mut search = Search::new(tables, &self.group, request, start, any_number_of_partitions, None)?;
         search.any(self.tenant, &self.queue, Interface::Sql)?;
         let delivered: i64 = search.found.iter().map(|batch| batch.last - batch.first + 1).sum();
-        let is_full = delivered >= i64::from(self.batch);
-        WAS_FULL.set(is_full);
         let Some(first) = search.found.first() else { return Ok(None) };
-        if is_full {
+        if delivered >= i64::from(self.batch) {
             // Wake another consumer of the group, because the queue may have more messages. While this consumer was
-            // waiting in `gather`, transactions that stored messages woke no other consumer.
+            // gathering messages, their commits woke no other consumer.
             waiters::wake_consumer(first.partition.qid, &self.group);
+        } else {
+            EMPTIED_QUEUE.set(Some((self.tenant, self.queue.clone(), first.partition.qid)));
         }
         Ok(Some((first.lease, pop::messages_json(&search.found)?)))
     }
 
-    /// Lets more messages arrive until `end` at the latest, so that one pop delivers them together.
-    fn gather(&self, commits: &Commits, end: i64) -> Result<()> {
-        let sleep_ms = i64::from(self.gather_ms).min((end - clock::now()) / 1000);
-        if self.batch > 1 && sleep_ms > 0 {
-            let queue = commits.with_snapshot(|| queue::find(&Tables::default(), self.tenant, &self.queue))?;
-            if let Some(queue) = queue {
-                commits.commit();
-                waiters::gather(queue.qid, &self.group, sleep_ms);
-            }
-        }
-        Ok(())
+    /// Returns the key of the consumer's queue if this session's last `next` has taken all of its messages.
+    fn emptied_queue(&self) -> Option<i64> {
+        let (tenant, name, qid) = EMPTIED_QUEUE.take()?;
+        (tenant == self.tenant && name == self.queue).then_some(qid)
+    }
+
+    /// Returns whether the consumer waits for more messages before it pops.
+    fn gathers(&self) -> bool {
+        self.batch > 1 && self.gather_ms > 0
+    }
+
+    /// Sleeps while another consumer of the group gathers messages, and then gathers messages itself. Gathers for half
+    /// of `gather_ms`, because a message is usually waiting already.
+    fn gather_after_first_message(&self, qid: i64, end: i64) {
+        waiters::sleep_while_another_gathers(qid, &self.group, end);
+        waiters::gather(qid, &self.group, i64::from(self.gather_ms + 1) / 2, end);
     }
 }

@@ -68,22 +68,24 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     let timeout = arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?;
     let tenant = settings::tenant()?;
     let end = clock::now() + i64::from(timeout) * 1000;
-    procedure::with_commits(|commits| until_ready(commits, tenant, &queues, &group, end))
+    let ready = procedure::with_commits(|commits| until_ready(commits, tenant, &queues, &[], &group, end))?;
+    Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 
-/// Sleeps until the group may find a message in at least one of the queues, or until `end`. Returns the names of the
-/// queues that may have a message.
+/// Sleeps until the group may find a message in at least one of the queues, or until `end`. Returns the queues
+/// that may have a message. `known_qids` saves a lookup if it has the keys of the queues; it may be empty or outdated.
 pub(super) fn until_ready(
     commits: &Commits,
     tenant: u128,
     queues: &[String],
+    known_qids: &[i64],
     group: &str,
     end: i64,
-) -> Result<Vec<String>> {
+) -> Result<Vec<WatchedQueue>> {
     // Without background workers, sessions that wait in `queen.wait` append due scheduled messages to their queues.
     let mut next_timer = if schedule::has_launcher() && settings::background_worker() { i64::MAX } else { i64::MIN };
     // The keys of the queues whose changes wake this backend.
-    let mut registered = Vec::new();
+    let mut registered = known_qids.to_vec();
     let mut waiter = Waiter::new(&registered, group);
     let mut woken_by_commit = false;
     loop {
@@ -94,7 +96,7 @@ pub(super) fn until_ready(
         let existing = commits.with_snapshot(|| find_next(tenant, queues, group, end))?;
         let now = clock::now();
         let is_ready = |queue: &&WatchedQueue| queue.at.is_some_and(|at| at <= now);
-        let ready: Vec<String> = existing.iter().filter(is_ready).map(|queue| queue.name.clone()).collect();
+        let ready: Vec<WatchedQueue> = existing.iter().filter(is_ready).cloned().collect();
         if !ready.is_empty() && !woken_by_commit {
             waiter.wake_another();
         }
@@ -136,9 +138,10 @@ fn fire_timers(commits: &Commits, tenant: u128) -> i64 {
 }
 
 /// An existing queue in which a waiting consumer may find messages.
-struct WatchedQueue {
+#[derive(Clone)]
+pub(super) struct WatchedQueue {
     name: String,
-    qid: i64,
+    pub qid: i64,
     /// The time from which the group may find a message in the queue, or `None` if queen knows no such time within the
     /// next [`MAX_SLEEP_MS`].
     at: Option<i64>,

@@ -36,6 +36,9 @@ pub const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum time, in milliseconds, that a waiting consumer sleeps if commits cannot wake it, because there is no shared
 /// memory, or because one of its queues does not exist yet.
 pub const UNREGISTERED_SLEEP_MS: i64 = 50;
+/// Interval at which a consumer checks whether another one still gathers messages, in milliseconds. A new message wakes
+/// the consumer earlier, but the end of a lease or delay does not.
+const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
 #[repr(C)]
 struct Shared {
@@ -259,10 +262,27 @@ impl Drop for Waiter {
     }
 }
 
-/// Sleeps for `ms` milliseconds, so that messages gather for the caller's next pop. Meanwhile, commits to the queue wake
-/// no other consumer of the group, so the caller must pop, and then call [`wake_consumer`] if it has left messages.
-pub fn gather(qid: i64, group: &str, ms: i64) {
-    Waiter::new(&[qid], group).gather(ms);
+/// Sleeps for `ms` milliseconds, but not past the time `end`, so that messages gather for the caller's next pop.
+/// Meanwhile, commits to the queue wake no other consumer of the group, so the caller must pop, and then call
+/// [`wake_consumer`] if it has left messages.
+pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
+    Waiter::new(&[qid], group).gather(ms.min((end - super::clock::now()) / 1000));
+}
+
+/// Returns whether another consumer of the group is sleeping in [`gather`].
+pub fn another_gathers(qid: i64, group: &str) -> bool {
+    let gathering = hash_of_consumers(qid, group) | GATHERS;
+    shared().is_some_and(|s| entries(s).iter().any(|entry| entry.consumers.load(SeqCst) == gathering))
+}
+
+/// Sleeps until no other consumer of the group is in [`gather`], but not past the time `end`. If two consumers gathered
+/// at the same time, each pop would get only half of the messages.
+pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) {
+    let mut waiter = Waiter::new(&[qid], group);
+    while super::clock::now() < end && another_gathers(qid, group) {
+        waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - super::clock::now() + 999) / 1000));
+        waiter.arm();
+    }
 }
 
 /// Wakes one consumer of the group that waits for the queue.

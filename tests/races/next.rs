@@ -151,3 +151,33 @@ async fn next_inside_a_transaction_block_is_rejected() {
     let error = s[0].try_rows("CALL queen.next('jobs')").await.expect_err("the call is in a transaction block");
     assert_eq!(sqlstate(&error), "25001");
 }
+
+// If both consumers gathered, the one with the shorter `gather_ms` would get the first message. On a busy machine, the
+// first consumer may stop gathering too early, so the test has several attempts.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_consumer_gathers_and_the_other_completes_its_messages_and_comes_next() {
+    for attempt in 1.. {
+        let s = sessions(3).await;
+        let mut leases = Vec::new();
+        for session in &s[1..] {
+            s[0].run(&push(&[0])).await;
+            leases.push(next(session, "batch => 5").await.lease.expect("a lease"));
+        }
+        let call = |lease: &str, gather_ms: u32| {
+            format!("CALL queen.next('jobs', lease_id => '{lease}', batch => 5, gather_ms => {gather_ms})")
+        };
+        let first = s[1].start(&call(&leases[0], 900));
+        wait_until_asleep(&s[0], s[1].pid).await;
+        s[0].run(&push(&[1])).await;
+        let second = s[2].start(&call(&leases[1], 1));
+        // Both consumers complete their leases, and one of them takes message 1.
+        s[0].wait_for("SELECT array_agg(first_offset) = '{2}' FROM queen.delivery").await;
+        s[0].run(&push(&[2])).await;
+        let (first, second) = (Delivered::new(first.result().await), Delivered::new(second.result().await));
+        assert_eq!((first.completed, second.completed), (Some(1), Some(1)));
+        if (&first.payloads[..], &second.payloads[..]) == (&[1], &[2]) {
+            return;
+        }
+        assert!(attempt < 5, "{first:?}, {second:?}");
+    }
+}
