@@ -13,6 +13,7 @@ use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, delivery, delivery_hint, segment, subscription};
 use queen_core::options::{ConcurrencyLimits, Parallel};
+use std::collections::HashSet;
 
 /// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
 /// another transaction's commit can make messages available.
@@ -58,7 +59,7 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
     }
     match Limits::read(tables, queue, &group) {
         Some(limits) if let Some(end) = limits.end(None).or(limits.end(Some(partition.pid))) => Ok(Some(end)),
-        _ => of_existing_group(tables, queue, partition, &group, now),
+        _ => of_existing_group(tables, queue, partition, &group, now, Redeliveries::All),
     }
 }
 
@@ -82,19 +83,36 @@ impl Limits {
     }
 }
 
+/// The redeliveries in a parallel partition that [`of_existing_group`] must find.
+#[derive(Clone, Copy)]
+enum Redeliveries {
+    All,
+    /// Only redeliveries that are due now, because the caller finds later ones by their delivery hints.
+    Due,
+}
+
 fn of_existing_group(
     tables: &Tables,
     queue: &Queue,
     partition: &Partition,
     group: &Subscription,
     now: i64,
+    redeliveries: Redeliveries,
 ) -> Result<NextDelivery> {
-    if let Some(received) = ReceivedMessages::read(tables, group.gid, partition.pid) {
+    if let Some(received) = ReceivedMessages::of_cursor(tables, group.gid, partition.pid) {
         let rest = after(tables, queue, partition, received.upto, now)?;
-        let again = received.unsettled.iter().filter(|delivery| !(delivery.is_own && delivery.lease.is_some()));
-        let again =
-            again.map(|delivery| if delivery.due_at == MAY_ROLL_BACK { now + RECHECK } else { delivery.due_at });
-        return Ok(rest.into_iter().chain(again).min());
+        if rest.is_some_and(|time| time <= now) {
+            return Ok(rest);
+        }
+        let rolled_back = received.unsettled.iter().map(|delivery| match delivery.due_at {
+            MAY_ROLL_BACK => now + RECHECK,
+            _ => now,
+        });
+        let again = match redeliveries {
+            Redeliveries::Due if !delivery::due(tables, group.gid, partition.pid, now, 0).more => None,
+            _ => delivery::earliest(tables, group.gid, partition.pid),
+        };
+        return Ok(rest.into_iter().chain(rolled_back).chain(again).min());
     }
     let committed = match cursor::newest(tables, group.gid, partition.pid) {
         Some(cursor) => match cursor.busy_until(now) {
@@ -146,15 +164,21 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     }
     let mut earliest: Option<i64> = None;
     let mut leased = 0;
+    // Check each parallel partition once. It can have thousands of delivery hints, for the ends of completed leases.
+    let mut checked_parallel = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
+        if checked_parallel.contains(&hint.pid) {
+            return Ok(true);
+        }
         let partition = match queue.options.parallel {
             Parallel::None => None,
             _ => partition::by_pid(tables, hint.pid).filter(|one| is_parallel(queue, one, group)),
         };
+        checked_parallel.extend(partition.as_ref().map(|one| one.pid));
         let next = match partition {
             Some(_) if let Some(end) = limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) => Some(end),
-            Some(partition) => of_existing_group(tables, queue, &partition, group, now)?,
+            Some(partition) => of_existing_group(tables, queue, &partition, group, now, Redeliveries::Due)?,
             // Another transaction is inserting this delivery hint, and its commit wakes waiting consumers if messages
             // become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
@@ -163,7 +187,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
                     if !cursor::is_being_changed(tables, group.gid, partition.pid) {
-                        let found = of_existing_group(tables, queue, &partition, group, now)?;
+                        let found = of_existing_group(tables, queue, &partition, group, now, Redeliveries::All)?;
                         next = found.map_or(next, |time| time.min(next));
                     }
                     if next <= now {

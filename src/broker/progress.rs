@@ -162,15 +162,22 @@ impl ReceivedMessages {
     /// Reads which messages of a partition a group has received. Returns `None` if the partition is ordered, or if the
     /// group has not read it yet.
     pub fn read(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
+        let mut received = Self::of_cursor(tables, gid, pid)?;
+        received.unsettled.splice(..0, delivery::of_partition(tables, gid, pid));
+        Some(received)
+    }
+
+    /// Reads the received messages like [`Self::read`], but without the deliveries, of which there can be millions. So
+    /// `unsettled` has only the messages of pops that are uncommitted or rolled back.
+    pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
-        let mut unsettled = delivery::of_partition(tables, gid, pid);
-        unsettled.extend(next.taken.iter().map(|taken| {
+        let unsettled = next.taken.iter().map(|taken| {
             // If `taken.row == next.row`, the pop of these messages was rolled back, so they are available now.
             let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
             Delivery::new(gid, pid, due_at, taken.first, taken.last)
-        }));
-        Some(ReceivedMessages { upto: received.upto, unsettled })
+        });
+        Some(ReceivedMessages { upto: received.upto, unsettled: unsettled.collect() })
     }
 
     /// Returns the offset up to which the group has settled all messages.

@@ -126,6 +126,14 @@ pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
+/// Returns the earliest time at which a group can get one of its deliveries in a partition again. Ignores leases of the
+/// running transaction, because they do not expire.
+pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
+    let table = tables.delivery().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::LatestSnapshot);
+    std::iter::from_fn(|| read(&mut scan)).find(|one| !(one.is_own && one.lease.is_some())).map(|one| one.due_at)
+}
+
 fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
     // A scan without a snapshot could miss some of the rows that another transaction replaces to renew their lease.

@@ -1,4 +1,5 @@
-//! `queen.wait` and `queen.due_json` cost the same while an old snapshot keeps dead delivery hints.
+//! `queen.wait` and `queen.due_json` cost the same while an old snapshot keeps dead delivery hints, and
+//! however many messages wait for a retry.
 
 use crate::support::TransactionIds::Generated;
 use crate::support::{Backend, CALLS_WITH_OLD_SNAPSHOT, Consumer, Producer, Report, cluster, skip_recent_hints};
@@ -27,6 +28,20 @@ impl Group {
         );
         waiter.run(&hints).await;
         waiter.run("DELETE FROM queen.ready").await;
+        Self { waiter, holder }
+    }
+
+    /// Creates a group whose messages in a parallel partition all wait for a retry, except for a new one.
+    async fn with_retries(retries: usize) -> Self {
+        let database = cluster().fresh_database().await;
+        let (waiter, holder) = (Backend::open(&database).await, Backend::open(&database).await);
+        waiter.run(r#"SELECT queen.configure('orders', '{"parallel": "all"}')"#).await;
+        waiter.run(&format!("SELECT queen.push('orders', '1') FROM generate_series(0, {retries})")).await;
+        let fail = format!(
+            "SELECT queen.nack(lease_id, transaction_id, 'no', delay => '1 hour')
+               FROM queen.pop('orders', 'billing', batch => {retries}, subscription_mode => 'all')"
+        );
+        waiter.run(&fail).await;
         Self { waiter, holder }
     }
 
@@ -59,4 +74,18 @@ async fn wait_costs_the_same_with_0_and_100_000_dead_hints() {
 #[tokio::test]
 async fn due_json_costs_the_same_with_0_and_100_000_dead_hints() {
     compare("due_json/dead hints", "SELECT queen.due_json('[[\"orders\", \"billing\"]]')").await;
+}
+
+#[tokio::test]
+async fn wait_costs_the_same_with_1_and_1_000_messages_that_wait_for_a_retry() {
+    let (few, many) = (Group::with_retries(1).await, Group::with_retries(1000).await);
+    let cost = async |group: &Group| group.call_cost("CALL queen.wait('orders', 'billing', 0)").await;
+    let mut report = Report::default();
+    report.compare("wait/retries and a new message", 1.5, &few, &many, cost).await;
+    for group in [&few, &many] {
+        // A pop that names the partition leaves the delivery hint, so `wait` must still check the partition.
+        group.waiter.run("SELECT queen.pop('orders', 'billing', partition => 'Default', auto_ack => true)").await;
+    }
+    report.compare("wait/only retries", 1.5, &few, &many, cost).await;
+    report.assert_within_limits();
 }
