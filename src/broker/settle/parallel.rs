@@ -3,7 +3,7 @@
 //! names, not the messages before it. A **delivery** is a row of the table `delivery`, for consecutive messages that a
 //! consumer group has received together.
 
-use super::{Ack, Consumer, Span, failure_report, partition_of, refused, span_segments};
+use super::{Ack, Consumer, Span, failure_report, refused, span_segments};
 use crate::broker::dead_letter::{self, Failure, compiled};
 use crate::broker::{delivery_hints, find_message};
 use crate::error::Result;
@@ -12,7 +12,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::segment::Stored;
-use crate::tables::{parallel_cursor, partition, subscription};
+use crate::tables::{parallel_cursor, partition, queue, subscription};
 use queen_core::ack::{ALREADY_COMMITTED, AckResult, FailurePolicy, INVALID_LEASE, Status, UNRESOLVABLE};
 use queen_core::parallel::{Verdict, judge, without};
 use queen_core::retry::RetryTiming;
@@ -219,6 +219,9 @@ impl Consumer<'_> {
         }
         if delivery.due_at <= now {
             transaction::wake_consumers(self.queue.qid);
+        } else {
+            // Let a waiting consumer learn the time of the retry, because it might sleep longer.
+            transaction::wake_some_consumers(self.queue.qid, 1);
         }
     }
 
@@ -258,7 +261,7 @@ fn change_lease(
                 continue;
             }
             let Some(partition) = partition::by_pid(tables, delivery.pid) else { continue };
-            let Some((partition, queue)) = partition_of(tables, tenant, partition.id)? else { continue };
+            let Some(queue) = queue::by_qid(tables, partition.qid)?.filter(|q| q.tenant == tenant) else { continue };
             let Some(group) = subscription::by_gid(tables, delivery.gid) else { continue };
             match delivery::lock(tables, &delivery, if_locked) {
                 Lock::Held if !is_leased => continue,
