@@ -1,6 +1,7 @@
 //! Drops consumer groups, on request or because they have not popped for a long time.
 
 use crate::broker::delivery_hints;
+use crate::broker::progress::ReceivedMessages;
 use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
@@ -138,8 +139,13 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
         // Pops replace delivery hints that are over a second old, so a hint from before `since` shows that the group is
-        // idle.
-        return delivery_hint::oldest(tables, group.gid).is_some_and(|due_at| due_at <= since);
+        // idle. A parallel partition keeps delivery hints after its messages are completed, so check its messages.
+        return delivery_hint::any_due_since(tables, group.gid, since, |pid| {
+            let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
+            let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
+            segment::at_or_before(tables, pid, next).is_some_and(|head| head.end >= next && head.created_at <= since)
+                || delivery::earliest(tables, group.gid, pid).is_some_and(|due_at| due_at <= since)
+        });
     }
     cursor::of_group(tables, group.gid).into_iter().any(|pid| {
         cursor::newest(tables, group.gid, pid).filter(|cursor| is_behind(tables, cursor)).is_some_and(|cursor| {
@@ -175,6 +181,17 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
 
 /// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
+    let has_popped_in_parallel = |pid| {
+        // The cursor of a parallel partition stores no time, so an unregistered group always counts as active there.
+        !group.registered
+            || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
+                received.unsettled.iter().any(|delivery| delivery.due_at > since)
+                    || segment::at_or_before(tables, pid, received.upto).is_some_and(|head| head.created_at > since)
+            })
+    };
+    if parallel_cursor::of_group(tables, group.gid).into_iter().any(has_popped_in_parallel) {
+        return true;
+    }
     cursor::of_group(tables, group.gid).into_iter().any(|pid| {
         match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
             LockedCursor::Busy => true,

@@ -5,10 +5,10 @@ use crate::broker::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
-use crate::tables::cursor;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, Subscription};
+use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
@@ -131,7 +131,13 @@ impl<'t> PartitionList<'t> {
         if !self.is_of_group || group.registered {
             return None;
         }
-        let pids = cursor::few_of_group(self.tables, group.gid, MAX_CURSORS)?;
+        let mut pids = cursor::few_of_group(self.tables, group.gid, MAX_CURSORS)?;
+        pids.extend(parallel_cursor::of_group(self.tables, group.gid));
+        pids.sort_unstable();
+        pids.dedup();
+        if pids.len() > MAX_CURSORS {
+            return None;
+        }
         let mut partitions: Vec<Partition> =
             pids.into_iter().filter_map(|pid| partition::by_pid(self.tables, pid)).collect();
         partitions.retain(|partition| partition.name.as_str() > after);

@@ -306,6 +306,37 @@ async fn maintenance_drops_groups_of_single_partitions_that_do_not_pop_their_mes
 }
 
 #[tokio::test]
+async fn maintenance_drops_only_idle_groups_of_parallel_partitions() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"groupIdleSeconds": 3600, "parallel": "all"}"#).await;
+    let pop =
+        async |group: &str, rest: &str| db.pop(&format!("'q', '{group}', subscription_mode => 'all'{rest}")).await;
+    db.push("q", "a b").await;
+    for group in ["gone", "leased", "named"] {
+        assert_eq!(pop(group, ", auto_ack => true").await.ids, "a");
+    }
+    // The delivery hint for the end of this lease stays, although no message is left.
+    let lease = pop("done", ", batch => 2").await.lease;
+    db.run(&format!("SELECT queen.ack_lease('{lease}')")).await;
+    db.age("q", 7200).await;
+    db.run("UPDATE queen.ready SET due_at = due_at - interval '2 hours'").await;
+    assert_eq!(pop("named", ", partition => 'Default', auto_ack => true").await.ids, "b");
+    assert_eq!(pop("leased", ", partition => 'Default'").await.ids, "b");
+    db.run("SELECT queen.maintain()").await;
+    let groups = "SELECT string_agg(consumer_group, ' ' ORDER BY consumer_group) FROM queen.consumer_groups";
+    assert_eq!(db.rows(groups).await, "done leased named");
+}
+
+#[tokio::test]
+async fn partition_list_has_the_parallel_partitions_that_a_group_pops_by_name() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.push("q", "a b").await;
+    db.pop("'q', 'g', partition => 'Default', subscription_mode => 'all'").await;
+    assert_eq!(db.rows("SELECT partition, pending FROM queen.partition_list('q', 'g')").await, "Default|1");
+}
+
+#[tokio::test]
 async fn idle_groups_are_kept_by_default() {
     let db = Db::new().await;
     db.pop("'q', 'g', subscription_mode => 'all'").await;
