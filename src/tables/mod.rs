@@ -24,6 +24,7 @@ pub mod transaction_id;
 
 /// Clears this module's caches after a rollback, because the rollback may have removed rows to which the caches point.
 pub fn rolled_back() {
+    partition_cache::clear();
     delivery::forget_scan_starts();
     delivery_hint::forget_scan_starts();
     cursor::forget_places();

@@ -7,7 +7,6 @@
 use crate::error::Result;
 use crate::pg::invalidation::queue_generation;
 use crate::pg::table::Tables;
-use crate::pg::transaction;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use queen_core::options::Interface;
@@ -32,8 +31,8 @@ fn with_current<T>(tables: &Tables, f: impl FnOnce(&mut Cache) -> T) -> T {
     // Open the table `partition` before reading the cache, because locking the table makes PostgreSQL process pending
     // cache invalidations.
     tables.partition();
+    let generation = queue_generation();
     CACHE.with_borrow_mut(|cache| {
-        let generation = queue_generation();
         if cache.generation != generation || cache.partitions.len() > MAX_PARTITIONS {
             *cache = Cache { generation, ..Cache::default() };
         }
@@ -58,12 +57,8 @@ pub fn queue(tables: &Tables, tenant: u128, name: &str, interface: Interface) ->
         return Ok(queue);
     }
     let generation = queue_generation();
-    let nothing_written = transaction::nothing_written();
     let queue = Rc::new(queue::find_or_create(tables, tenant, name, interface)?);
-    // Do not cache a queue that this transaction has created, because the transaction may still roll back.
-    if nothing_written && transaction::nothing_written() {
-        store_if_current(tables, generation, |cache| _ = cache.queues.insert(key, queue.clone()));
-    }
+    store_if_current(tables, generation, |cache| _ = cache.queues.insert(key, queue.clone()));
     Ok(queue)
 }
 
@@ -74,12 +69,8 @@ pub fn partition(tables: &Tables, qid: i64, name: &str) -> Option<Rc<Partition>>
         return Some(partition);
     }
     let generation = queue_generation();
-    let nothing_written = transaction::nothing_written();
     let partition = Rc::new(partition::find(tables, qid, name)?);
-    // Do not cache a partition that this transaction has created, because the transaction may still roll back.
-    if nothing_written {
-        store_if_current(tables, generation, |cache| _ = cache.partitions.insert(key, partition.clone()));
-    }
+    store_if_current(tables, generation, |cache| _ = cache.partitions.insert(key, partition.clone()));
     Some(partition)
 }
 
@@ -89,4 +80,9 @@ pub fn forget(queue: &Queue, partition: &str) {
         cache.queues.remove(&(queue.tenant, queue.name.clone()));
         cache.partitions.remove(&(queue.qid, partition.to_owned()));
     });
+}
+
+/// Clears the cache after a rollback, which may have removed a new queue or partition.
+pub fn clear() {
+    CACHE.take();
 }

@@ -250,3 +250,16 @@ async fn a_large_push_is_stored_in_several_segments_in_order() {
     assert_eq!(read, wanted.join(" "));
     db.verify().await;
 }
+
+// The second `flush` stores the new queue and partition in the backend's cache.
+#[tokio::test]
+async fn push_creates_a_queue_again_whose_creation_was_rolled_back() {
+    let db = Db::new().await;
+    for (queue, begin, undo) in [("a", "BEGIN", "ROLLBACK"), ("b", "BEGIN; SAVEPOINT s", "ROLLBACK TO s; COMMIT")] {
+        let push = format!("SELECT queen.push('{queue}', '1'); SELECT queen.flush()");
+        db.run(&format!("{begin}; {push}; {push}; {undo}")).await;
+        db.push(queue, "kept").await;
+        assert_eq!(db.stored_ids(queue).await, "kept");
+    }
+    db.verify().await;
+}
