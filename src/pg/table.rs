@@ -302,6 +302,8 @@ impl Tables {
         for (slot, layout) in self.slots.iter().zip(&LAYOUTS[..9]) {
             slot.get_or_init(|| RefCell::new(Table::open(layout))).borrow().writer();
         }
+        // An append also reads the cursors of parallel partitions.
+        self.parallel_cursor().borrow().index(0);
     }
 
     tables! {
