@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Limited};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -66,10 +66,45 @@ async fn read_within(
                 drop(bytes);
                 // Read the rest of the body before responding, because a client that is still sending does not read the
                 // response.
-                while let Ok(Some(Ok(_))) = timeout(max_pause, body.frame()).await {}
+                let mut rest = Limited::new(body, max_bytes - length);
+                while let Ok(Some(Ok(_))) = timeout(max_pause, rest.frame()).await {}
                 return Err(refused);
             }
         }
         bytes.extend_from_slice(&data);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hyper::body::Frame;
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    const MAX_BYTES: usize = 10 * SMALL;
+
+    struct EndlessBody {
+        sent: usize,
+    }
+
+    impl HttpBody for EndlessBody {
+        type Data = Bytes;
+        type Error = std::io::Error;
+
+        fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<std::io::Result<Frame<Bytes>>>> {
+            assert!(self.sent <= MAX_BYTES, "read beyond the limit");
+            self.sent += SMALL;
+            Poll::Ready(Some(Ok(Frame::data(vec![0; SMALL].into()))))
+        }
+    }
+
+    #[tokio::test]
+    async fn refused_body_is_read_only_up_to_the_size_limit() {
+        let budget = Budget::new(1 << 20);
+        let _permits: Vec<_> = std::iter::from_fn(|| budget.try_reserve(2 * SMALL)).collect();
+        let body = Body::new(EndlessBody { sent: 0 });
+        assert!(read_within(body, MAX_BYTES, Duration::from_secs(60), &budget).await.is_err());
+        assert_eq!(budget.refused(), 1);
     }
 }
