@@ -155,7 +155,7 @@ pub fn declare() {
         &EARLY_LOCK_RELEASE,
         c"queen.early_lock_release",
         c"Lets the next push to a partition continue while the previous push waits for the disk.",
-        c"Applies to transactions that only push. Clients still get their result only after the commit is on disk.",
+        c"Applies to transactions that write only to queen. Clients still get their result after the commit is on disk.",
         ChangeableBy::AnyUser,
     );
     switch(

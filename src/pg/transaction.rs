@@ -4,7 +4,7 @@
 //!
 //! **Early lock release.** PostgreSQL normally holds locks until the commit record is on disk. Each push locks its
 //! partition, so producers would wait for each other's disk writes. If a partition is contended, a transaction that
-//! only pushes releases its locks before its commit record is on disk. The client of the push still gets its response
+//! pushes releases its locks before its commit record is on disk. The client of the push still gets its response
 //! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
 //! consumer's commit cannot reach the disk before the push that it has read. A transaction that pushes does not release
 //! its locks early in three cases:
