@@ -93,6 +93,17 @@ async fn list_returns_pages_in_order_of_the_keys() {
 }
 
 #[tokio::test]
+async fn count_needs_a_prefix_and_takes_it_literally() {
+    let (http, q) = (shared_sidecar(), unique_queue());
+    apply(http, &["a%_", "a%_1", "a%b", "abc", "ba%_"].map(|key| schedule(&q, key, MINUTE))).await;
+    assert_eq!(get(http, &format!("{q}?mode=count&prefix=a%25_")).await, json!({"count": 2}));
+    for query in ["mode=count", "mode=count&prefix=a&limit=1", "mode=count&prefix=a&after=a", "mode=other"] {
+        let error = http.get(&format!("/api/v1/timers/{q}?{query}")).await.expect(400);
+        assert_eq!(error["code"], "timers_bad_request", "{query}");
+    }
+}
+
+#[tokio::test]
 async fn a_key_can_have_any_characters_of_a_path() {
     let (http, q) = (shared_sidecar(), unique_queue());
     apply(http, &[schedule(&q, "a/b %", MINUTE)]).await;
@@ -111,6 +122,7 @@ async fn a_refused_request_has_a_code_and_schedules_nothing() {
         (json!({"txn": null}), 400, "timers_bad_request"),
         (json!({"partition": ""}), 400, "timers_bad_request"),
         (json!({"messageId": "x"}), 400, "timers_bad_request"),
+        (json!({"producerSub": "x"}), 400, "timers_bad_request"),
         (json!({"payload": "aGVsbG8="}), 400, "timers_bad_request"),
         (json!({"timerKey": "good"}), 400, "timers_bad_request"),
         (json!({"delayMs": 7_776_000_001_i64}), 403, "timer_horizon_exceeded"),

@@ -98,6 +98,7 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
         ("traces_by_name", "'n', 100, 0".to_owned()),
         ("trace_names", "50, 0".to_owned()),
         ("timer", "'shop.eu', 'k', false".to_owned()),
+        ("timer_count", "'shop.eu', 'k'".to_owned()),
         ("timers", "'shop.eu', NULL, 100".to_owned()),
         ("dlq_metrics", String::new()),
         ("dlq_signatures", "'shop.eu', NULL".to_owned()),

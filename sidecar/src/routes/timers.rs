@@ -14,7 +14,7 @@ use bytes::Bytes;
 pub fn routes() -> Router<Shared> {
     Router::new()
         .route("/api/v1/timers", post(apply))
-        .route("/api/v1/timers/{queue}", get(list))
+        .route("/api/v1/timers/{queue}", get(list_or_count))
         // The key of a scheduled message can contain slashes.
         .route("/api/v1/timers/{queue}/{*timerKey}", get(find).delete(cancel))
 }
@@ -24,6 +24,7 @@ const CANCEL: Statement = "SELECT queen.timers_json(json_build_array(json_build_
         'op', 'cancel', 'queue', $1::text, 'timerKey', $2::text, 'txn', $3::text))::text)::json #>> '{results,0}'";
 const FIND: Statement = include_str!("../../sql/timer.sql");
 const LIST: Statement = include_str!("../../sql/timers.sql");
+const COUNT: Statement = include_str!("../../sql/timer_count.sql");
 /// Maximum number of scheduled messages in a response.
 const MAX_LIST: i32 = 1000;
 
@@ -57,7 +58,20 @@ async fn find(context: Context, Path((queue, key)): Path<(String, String)>) -> H
     context.query(FIND, &[&queue, &key, &context.is_redacted()?]).await
 }
 
-async fn list(context: Context, Path(queue): Path<String>) -> HandlerResult {
-    let limit = context.limit()?.clamp(1, MAX_LIST);
-    context.query(LIST, &[&queue, &context.text("after"), &limit]).await
+async fn list_or_count(context: Context, Path(queue): Path<String>) -> HandlerResult {
+    let refuse = |text| Err(Problem::bad_request(text).with_code("timers_bad_request"));
+    match context.param("mode") {
+        None => {
+            let limit = context.limit()?.clamp(1, MAX_LIST);
+            context.query(LIST, &[&queue, &context.text("after"), &limit]).await
+        }
+        Some("count") if context.param("after").or(context.param("limit")).is_some() => {
+            refuse("mode=count returns no pages; remove the parameters after and limit")
+        }
+        Some("count") => match context.text("prefix") {
+            Some(prefix) => context.query(COUNT, &[&queue, &prefix]).await,
+            None => refuse("mode=count needs the parameter prefix, the beginning of the keys to count"),
+        },
+        Some(_) => refuse("mode must be count; omit it to list the scheduled messages"),
+    }
 }
