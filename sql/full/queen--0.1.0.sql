@@ -939,6 +939,7 @@ CREATE TABLE queen.timer (
     headers        text,
     trace_id       uuid,
     producer       text,
+    is_from_http   boolean NOT NULL,       -- whether a queue that the message creates gets the defaults of the HTTP API
     last_error     text,                   -- why the last attempt to store the message failed
     created_at     timestamptz NOT NULL,
     updated_at     timestamptz NOT NULL,   -- when the message was last replaced

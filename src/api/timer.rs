@@ -14,6 +14,7 @@ use crate::pg::{clock, procedure};
 use crate::settings;
 use crate::tables;
 use pgrx::pg_sys::Datum;
+use queen_core::options::Interface;
 use queen_core::payload::parse_timers;
 use queen_core::{id, names};
 use serde_json::json;
@@ -119,7 +120,7 @@ pub fn timers_json(call: &Call, args: TimersJsonArguments<'_>) -> Result<Datum> 
         names::check_producer(producer)?;
     }
     let operations = parse_timers(args.operations)?;
-    let applied = timer::apply(&Tables::default(), settings::tenant()?, operations, args.producer)?;
+    let applied = timer::apply(&Tables::default(), settings::tenant()?, operations, args.producer, Interface::QueenMq)?;
     let results: serde_json::Value = applied.iter().map(as_json).collect();
     Ok(call.value(Value::Text(&json!({"results": results}).to_string())))
 }

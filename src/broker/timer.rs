@@ -21,6 +21,7 @@ use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::queue;
 use crate::tables::timer::{self, NewTimer, Timer};
+use queen_core::options::Interface;
 use queen_core::payload::TimerOperation;
 use queen_core::{id, names};
 use std::cell::Cell;
@@ -107,6 +108,7 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
         headers: push.headers.as_deref(),
         trace_id: push.trace_id,
         producer: push.producer.as_deref(),
+        interface: push.interface,
         now,
     });
     transaction::wake_worker_at(deliver_at);
@@ -135,6 +137,7 @@ pub fn apply(
     tenant: u128,
     operations: Vec<TimerOperation<'_>>,
     producer: Option<&str>,
+    interface: Interface,
 ) -> Result<Vec<Applied>> {
     let mut operations: Vec<_> = operations.into_iter().enumerate().collect();
     // Sort the operations by queue and key, because all transactions must lock timers in the same order to avoid
@@ -142,7 +145,7 @@ pub fn apply(
     operations.sort_unstable_by(|(_, a), (_, b)| (&a.queue, &a.key).cmp(&(&b.queue, &b.key)));
     let mut results = Vec::with_capacity(operations.len());
     for (position, operation) in operations {
-        let applied = apply_one(tables, tenant, operation, producer).map_err(|mut e| {
+        let applied = apply_one(tables, tenant, operation, producer, interface).map_err(|mut e| {
             if e.kind.http_status() == 400 {
                 e.kind = ErrorKind::TimersBadRequest;
             }
@@ -155,7 +158,13 @@ pub fn apply(
     Ok(results.into_iter().map(|(_, applied)| applied).collect())
 }
 
-fn apply_one(tables: &Tables, tenant: u128, operation: TimerOperation<'_>, producer: Option<&str>) -> Result<Applied> {
+fn apply_one(
+    tables: &Tables,
+    tenant: u128,
+    operation: TimerOperation<'_>,
+    producer: Option<&str>,
+    interface: Interface,
+) -> Result<Applied> {
     let TimerOperation { queue, key, transaction_id, message } = operation;
     names::check_queue(&queue)?;
     names::check_timer_key(&key)?;
@@ -175,6 +184,7 @@ fn apply_one(tables: &Tables, tenant: u128, operation: TimerOperation<'_>, produ
             let push = Push {
                 transaction_id,
                 producer: producer.map(Into::into),
+                interface,
                 ..Push::new(tenant, queue, message.partition, &message.payload)
             };
             let deliver_at = clock::now().saturating_add(message.delay);
@@ -277,6 +287,7 @@ fn as_push<'a>(timer: &'a Timer, opener: &Opener) -> Result<Push<'a>> {
         headers: timer.headers.as_deref().map(Into::into),
         producer: timer.producer.as_deref().map(Into::into),
         id: Some(timer.message_id),
+        interface: timer.interface,
         ..Push::new(timer.tenant, &*timer.queue, &*timer.partition, &timer.payload)
     };
     if timer.is_encrypted {

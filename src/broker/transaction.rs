@@ -94,7 +94,7 @@ fn run_operations(
             }
         }
     }
-    let timers = timer::apply(&tables, tenant, request.timers, producer)?;
+    let timers = timer::apply(&tables, tenant, request.timers, producer, interface)?;
     let timers = timers.into_iter().enumerate().map(|(position, applied)| Done::Timer { position, applied });
     let mut results = Vec::new();
     // To avoid deadlocks, lock scheduled messages first, then the cursors of consumer groups, then partitions. A

@@ -6,6 +6,7 @@ use crate::pg::spi::{self, Prepared, uuid};
 use pgrx::datum::Uuid;
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
+use queen_core::options::Interface;
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
 pub struct Timer {
@@ -22,6 +23,8 @@ pub struct Timer {
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
+    /// The interface whose default options the queue gets if this message creates it.
+    pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
 }
@@ -35,7 +38,7 @@ impl Timer {
 
 /// The columns of the table `timer` that [`read`] expects in each row, in this order.
 const COLUMNS: &str = "t.tenant, t.queue, t.partition, t.deliver_at, t.message_id, t.transaction_id, t.payload, \
-    t.is_encrypted, t.headers, t.trace_id, t.producer, t.tid::text";
+    t.is_encrypted, t.headers, t.trace_id, t.producer, t.is_from_http, t.tid::text";
 
 fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
     Ok(Timer {
@@ -50,7 +53,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
         headers: row[9].value()?,
         trace_id: spi::read_id(&row[10])?,
         producer: row[11].value()?,
-        tid: row[12].value()?.unwrap_or_default(),
+        interface: if row[12].value()? == Some(true) { Interface::QueenMq } else { Interface::Sql },
+        tid: row[13].value()?.unwrap_or_default(),
     })
 }
 
@@ -68,19 +72,20 @@ pub struct NewTimer<'a> {
     pub headers: Option<&'a str>,
     pub trace_id: Option<u128>,
     pub producer: Option<&'a str>,
+    pub interface: Interface,
     pub now: i64,
 }
 
 thread_local! {
     static PUT: Prepared = const { Prepared::new(
         "INSERT INTO queen.timer AS t (tenant, queue, timer_key, partition, deliver_at, due_at, message_id, \
-            transaction_id, payload, is_encrypted, headers, trace_id, producer, created_at, updated_at) \
-         VALUES ($1, $2, $3, $4, $5, $5, $6, $7, $8, $9, $10, $11, $12, $13, $13) \
+            transaction_id, payload, is_encrypted, headers, trace_id, producer, is_from_http, created_at, updated_at) \
+         VALUES ($1, $2, $3, $4, $5, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $14) \
          ON CONFLICT (tenant, queue, timer_key) DO UPDATE SET partition = excluded.partition, \
             deliver_at = excluded.deliver_at, due_at = excluded.due_at, message_id = excluded.message_id, \
             transaction_id = excluded.transaction_id, payload = excluded.payload, is_encrypted = excluded.is_encrypted, \
             headers = excluded.headers, trace_id = excluded.trace_id, producer = excluded.producer, last_error = NULL, \
-            updated_at = greatest(excluded.updated_at, t.created_at + '1 us') \
+            is_from_http = excluded.is_from_http, updated_at = greatest(excluded.updated_at, t.created_at + '1 us') \
          RETURNING t.updated_at > t.created_at",
     ) };
 }
@@ -102,6 +107,7 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
         timer.headers.into(),
         timer.trace_id.map(uuid).into(),
         timer.producer.into(),
+        (timer.interface == Interface::QueenMq).into(),
         spi::time(timer.now),
     ];
     let replaced = PUT.with(|put| put.query("writing a timer", &values, |row| row[1].value::<bool>()));

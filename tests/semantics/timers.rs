@@ -142,6 +142,26 @@ async fn a_scheduled_duplicate_is_dropped_and_counted() {
     assert_eq!(db.rows("SELECT duplicates_dropped FROM queen.queues").await, "1");
 }
 
+/// Regression: a timer of the HTTP API created a parallel queue, although its clients expect their messages in order.
+#[tokio::test]
+async fn a_scheduled_message_creates_its_queue_with_the_defaults_of_the_api_that_scheduled_it() {
+    let db = Db::new().await;
+    db.run("SET queen.default_parallel = 'default'").await;
+    let timers =
+        r#"[{"op": "schedule", "queue": "NAME", "timerKey": "k", "delayMs": 0, "txn": "t", "payload": "MQ=="}]"#;
+    for (function, arguments, defaults) in [
+        ("push", "'NAME', '1', delay => '0'".to_owned(), "exponential|default"),
+        ("transaction", format!(r#"'{{"timers": {timers}}}'"#), "exponential|default"),
+        ("transaction_json", format!(r#"'{{"timers": {timers}}}'"#), "none|none"),
+        ("timers_json", quote(timers), "none|none"),
+    ] {
+        db.run(&format!("SELECT queen.{function}({})", arguments.replace("NAME", function))).await;
+        while db.run_timers().await != "0" {}
+        let options = "SELECT options ->> 'retryBackoff', options ->> 'parallel' FROM queen.queues";
+        assert_eq!(db.rows(&format!("{options} WHERE queue = '{function}'")).await, defaults, "{function}");
+    }
+}
+
 #[tokio::test]
 async fn dropping_a_queue_cancels_its_timers() {
     let db = Db::new().await;
