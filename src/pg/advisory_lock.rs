@@ -27,11 +27,11 @@ pub enum Creation {
     /// identified by the keys of the group and the partition. A pop takes this lock only while the pop chooses
     /// messages, not until its transaction ends.
     ParallelCursor(i64, i64),
-    /// The right to move or delete a [parallel cursor](Self::ParallelCursor), identified by the keys of the group and
-    /// the partition. A transaction that moves a group to another position, or drops the group, takes this lock
-    /// exclusively until the transaction ends. A pop takes this lock in shared mode while it chooses messages, so that
-    /// no other transaction moves the group to another position in the meantime.
-    MoveParallelCursor(i64, i64),
+    /// The right to move or delete the [parallel cursors](Self::ParallelCursor) of the group with this key. A
+    /// transaction that moves or drops the group takes this lock exclusively until the transaction ends. A pop takes
+    /// this lock in shared mode while it chooses messages. One lock covers all partitions, because a lock for each of
+    /// them could fill PostgreSQL's lock table.
+    MoveParallelCursor(i64),
     /// The right to choose messages for the consumer group with this key, if the queue limits how many messages the
     /// group processes at the same time. A pop takes this lock only while it chooses messages, not until its
     /// transaction ends.
@@ -67,7 +67,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::PartitionKey(qid) => mix(7, qid as u64),
         Creation::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),
         Creation::Concurrency(gid) => mix(10, gid as u64),
-        Creation::MoveParallelCursor(gid, pid) => mix(9, (gid as u64).rotate_left(36) ^ pid as u64),
+        Creation::MoveParallelCursor(gid) => mix(9, gid as u64),
     };
     pg_sys::LOCKTAG {
         locktag_field1: database::current().to_u32(),

@@ -6,7 +6,7 @@
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Row, Tid};
+use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::spi;
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
@@ -140,14 +140,17 @@ pub fn forget_places() {
 }
 
 /// Deletes outdated rows of the table `parallel_cursor`. An outdated row remains if the transaction that deleted the
-/// row was rolled back.
+/// row was rolled back. Skips rows that running transactions have deleted, because consumers may keep their
+/// transactions open for long.
 pub fn remove_outdated() -> i64 {
     spi::as_owner(|client| {
         client
             .update(
-                "DELETE FROM queen.parallel_cursor c WHERE c.seq < \
-                   (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = c.gid AND n.pid = c.pid \
-                     ORDER BY n.seq DESC LIMIT 1)",
+                "DELETE FROM queen.parallel_cursor WHERE ctid = ANY (ARRAY( \
+                   SELECT c.ctid FROM queen.parallel_cursor c WHERE c.seq < \
+                     (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = c.gid AND n.pid = c.pid \
+                       ORDER BY n.seq DESC LIMIT 1) \
+                      FOR UPDATE SKIP LOCKED))",
                 None,
                 &[],
             )
@@ -180,13 +183,18 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
             found.push(row.tid);
         }
     }
-    found.into_iter().for_each(|tid| table.delete(tid));
+    for tid in found {
+        // Lock the row, because maintenance may be deleting it.
+        if table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
+            table.delete(tid);
+        }
+    }
 }
 
-/// Prevents other pops of the group in this partition until this transaction ends. Waits until all other transactions
-/// that have received messages of the partition for this group have ended.
+/// Prevents other pops of the group in all parallel partitions until this transaction ends. Waits until all other
+/// transactions that have received messages of the partition `pid` for this group have ended.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
-    lock(Creation::MoveParallelCursor(gid, pid), IfLocked::Wait);
+    lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
         other.wait();
     }

@@ -136,27 +136,42 @@ async fn first_pop_ends_in_a_transaction_that_has_locked_the_consumer_groups() {
 /// Regression: an acknowledgment missed some rows of its lease if a renewal committed while it was reading them.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgment_finds_all_messages_of_a_lease_that_is_being_renewed() {
-    const ROWS: i64 = 500;
-    let sessions = crate::first_contact::sessions(2).await;
-    let [consumer, renewer] = sessions.as_slice() else { panic!("two sessions") };
-    consumer.run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
-    consumer.run(&format!("SELECT queen.push('q', '1') FROM generate_series(1, 2 * {ROWS})")).await;
-    // Completing every second message leaves a row for each of the others.
-    let lease = consumer
-        .one(&format!(
-            "SELECT lease_id, queen.ack_batch(jsonb_agg(jsonb_build_object(
-                      'transactionId', transaction_id, 'partitionId', partition_id, 'leaseId', lease_id)))
-               FROM queen.pop('q', batch => 2 * {ROWS}, lease_seconds => 3600) WHERE \"offset\" % 2 = 0 GROUP BY lease_id"
-        ))
+    let cluster = shared_cluster();
+    let db = cluster.fresh_database().await;
+    let consumer = Session::open(cluster, &db).await;
+    consumer.run(r#"SELECT queen.configure('q', '{"parallel": "all"}'), queen.push('q', '1')"#).await;
+    let lease = consumer.one("SELECT lease_id FROM queen.pop('q', lease_seconds => 3600)").await;
+    // Expired rows of the same lease make the scan slow, so that a commit can happen during the scan.
+    consumer
+        .run(
+            "INSERT INTO queen.delivery SELECT gid, -1, '2000-01-01', n, n, lease_id, 1, 0, 0
+               FROM queen.delivery, generate_series(1, 30000) n",
+        )
         .await;
     let complete = format!("BEGIN; SELECT queen.ack_lease('{lease}'); ROLLBACK");
-    for round in 0..60 {
-        // With free space at the start of the table, the index lists the new rows before the old ones.
-        renewer.run("VACUUM queen.delivery").await;
+    for round in 0..8 {
+        // A new session uses the space that VACUUM has freed, so the scan can reach the new row before the old one.
+        let renewer = Session::open(cluster, &db).await;
+        renewer.run("VACUUM (INDEX_CLEANUP on) queen.delivery").await;
         renewer.run(&format!("BEGIN; SELECT queen.renew_lease('{lease}', 3600)")).await;
-        // The count delays the commit by a different time in each round.
-        let commit = format!("SELECT count(*) FROM generate_series(1, {round} * 20); COMMIT");
-        let (completed, ()) = tokio::join!(consumer.number(&complete), renewer.run(&commit));
-        assert_eq!(completed, ROWS, "round {round}");
+        let (completed, ()) = tokio::join!(consumer.number(&complete), renewer.run("SELECT pg_sleep(0.001); COMMIT"));
+        assert_eq!(completed, 1, "round {round}");
     }
+}
+
+/// Regression: maintenance waited for the open pop, because both deleted the same outdated row of the group's cursor.
+#[tokio::test(flavor = "multi_thread")]
+async fn maintenance_does_not_wait_for_a_pop_in_an_open_transaction() {
+    let s = crate::first_contact::sessions(3).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    s[0].append("q", "Default", &["a", "b", "c"]).await;
+    s[0].pop("'q'").await;
+    s[1].run("BEGIN; SELECT queen.pop('q')").await;
+    s[0].pop("'q'").await;
+    let (maintenance, waits) = s[2].start_and_watch(&s[0], "SELECT queen.maintain()").await;
+    assert!(!waits);
+    maintenance.result().await;
+    s[1].run("ROLLBACK").await;
+    assert_eq!(s[0].number("SELECT queen.maintain() ->> 'orphansRemoved'").await, 1);
+    assert_eq!(s[0].pop("'q'").await[0].transaction_id, "b");
 }

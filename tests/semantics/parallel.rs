@@ -313,3 +313,38 @@ async fn messages_of_an_expired_lease_are_available_within_a_tenth_of_a_second()
                   FROM queen.delivery d JOIN queen.ready r ON r.gid = d.gid AND r.due_at >= d.due_at GROUP BY d.due_at";
     assert_eq!(db.rows(late).await, "t");
 }
+
+/// Each pop chooses one of the two kinds at random, so less than a third of 400 is practically impossible.
+#[tokio::test]
+async fn new_and_failed_messages_each_get_at_least_a_third_of_the_deliveries() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all", "retryLimit": 1000, "retryBackoff": "none"}"#).await;
+    db.run("SELECT queen.push('q', '1') FROM generate_series(1, 400)").await;
+    let fail = format!("SELECT failures > 0 FROM queen.pop({POP}) m, queen.nack(m.lease_id, m.transaction_id)");
+    let mut results = Vec::new();
+    for _ in 0..400 {
+        results.push(db.rows(&fail).await);
+    }
+    for has_failed in ["t", "f"] {
+        let deliveries = results.iter().filter(|result| *result == has_failed).count();
+        assert!(deliveries * 3 >= results.len(), "{has_failed}: {deliveries}");
+    }
+}
+
+/// Regression: these calls failed with "out of shared memory" if a queue had many thousands of parallel partitions.
+#[tokio::test]
+async fn seek_and_drops_need_no_entry_in_the_lock_table_for_each_partition() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.run("SELECT queen.push('q', '1', n::text) FROM generate_series(1, 50) n").await;
+    assert_eq!(
+        db.rows(&format!("SELECT count(*) FROM queen.pop({POP}, batch => 50, max_partitions => 0)")).await,
+        "50"
+    );
+    for call in ["seek('q', 'g', to_end => true)", "drop_consumer_group('g')", "drop_queue('q')"] {
+        db.run(&format!("BEGIN; SELECT queen.{call}")).await;
+        let few = "SELECT count(*) < 10 FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()";
+        assert_eq!(db.rows(few).await, "t", "{call}");
+        db.run("ROLLBACK").await;
+    }
+}

@@ -31,13 +31,13 @@ const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 /// Claims the messages that a consumer group can get now from a partition that several of its consumers share.
 pub(super) fn claim(claiming: &Claiming<'_>) -> Result<Claim> {
     let (gid, pid) = (claiming.group.gid, claiming.partition.pid);
-    if !share(Creation::MoveParallelCursor(gid, pid), IfLocked::Skip) {
+    if !share(Creation::MoveParallelCursor(gid), IfLocked::Skip) {
         return Ok(Claim::Busy);
     }
     lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
     let claimed = claim_locked(claiming);
     unlock(Creation::ParallelCursor(gid, pid));
-    unlock_shared(Creation::MoveParallelCursor(gid, pid));
+    unlock_shared(Creation::MoveParallelCursor(gid));
     claimed
 }
 
@@ -81,7 +81,7 @@ pub fn settle_unreceived(
     let request = &ClaimRequest::new(0, None, true, None);
     let claiming = Claiming { tables, queue, partition, group, request, found_by: FoundBy::NameOrSweep };
     let (gid, pid) = (group.gid, partition.pid);
-    share(Creation::MoveParallelCursor(gid, pid), IfLocked::Wait);
+    share(Creation::MoveParallelCursor(gid), IfLocked::Wait);
     lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
     let settled = ParallelPop::begin(&claiming).map(|pop| {
         let Some(mut pop) = pop else { return false };
@@ -102,7 +102,7 @@ pub fn settle_unreceived(
         is_unreceived
     });
     unlock(Creation::ParallelCursor(gid, pid));
-    unlock_shared(Creation::MoveParallelCursor(gid, pid));
+    unlock_shared(Creation::MoveParallelCursor(gid));
     settled
 }
 
