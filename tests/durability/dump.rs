@@ -80,6 +80,13 @@ async fn restored_database_continues_where_the_dumped_one_was() {
     let lease = job[0].lease.as_deref().expect("a lease");
     assert_eq!(b.number(&format!("SELECT queen.ack_lease('{lease}')")).await, 1);
 
+    // The overdue timer waits while `queen.fire_timers` is off, and then stores its message once.
+    for (fire_timers, messages) in [("off", 0), ("on", 1), ("on", 1)] {
+        b.run(&format!("SET queen.fire_timers = {fire_timers}")).await;
+        b.run("CALL queen.run_timers(0)").await;
+        assert_eq!(b.number("SELECT count(*) FROM queen.messages('later')").await, messages, "{fire_timers}");
+    }
+
     // New rows do not collide with old ones.
     b.append("q", "one", &["m1", "m3"]).await;
     b.append("q", "three", &["x"]).await;

@@ -4,6 +4,7 @@
 //! `QUEEN_MODEL_SEED=17` runs only this one and prints all calls.
 
 mod history;
+mod parallel;
 mod random;
 mod reference;
 

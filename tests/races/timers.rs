@@ -34,6 +34,19 @@ async fn an_open_cancellation_delays_only_its_own_timer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_is_never_stored_if_it_is_due_while_its_cancellation_is_open() {
+    let [a, b, _] = sessions().await;
+    a.run("SELECT queen.push('q', '1', delay => '0', timer_key => 'k')").await;
+    assert_eq!(b.one("BEGIN; SELECT queen.cancel_timer('q', 'k')").await, "t");
+    a.run("CALL queen.run_timers(0)").await;
+    b.run("COMMIT").await;
+    a.run("SELECT queen.push('q', '1', transaction_id => 'later', delay => '0')").await;
+    run_timers_until(&a, "q", 1).await;
+    assert_eq!(a.stored_ids("q").await["Default"], ["later"]);
+    assert_eq!(a.number("SELECT count(*) FROM queen.timers").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cancellation_waits_while_the_message_is_being_stored() {
     let [a, b, observer] = sessions().await;
     a.run("SELECT queen.push('q', '1', delay => '0', timer_key => 'k')").await;
