@@ -1,5 +1,4 @@
-//! Applies several acknowledgments, which can belong to several partitions. A cursor is the row that stores a consumer
-//! group's position and lease in a partition.
+//! Applies several acknowledgments, which can belong to several partitions.
 
 use crate::broker::lease;
 use crate::broker::settle::{self, Ack, Reached};
@@ -114,8 +113,8 @@ fn ack_of(item: &AckItem) -> Ack<'_> {
     }
 }
 
-/// Returns the partition key, the partition id and the lease id of an acknowledgment, or an error text for the client
-/// if one of them is missing or invalid.
+/// Returns the `pid`, partition id and lease id of an acknowledgment, or an error text if the acknowledgment is
+/// invalid.
 fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(i64, u128, Option<u128>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;
     let partition_id = parse_uuid(partition_id).ok_or("partitionId is not a UUID")?;
@@ -136,8 +135,8 @@ pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem
     Ok(settle_all(tables, tenant, &[(group, items)], |_, e| e)?.pop().unwrap_or_default())
 }
 
-/// Applies acknowledgments of a request that names no consumer group. Uses the consumer group that has the first valid
-/// lease in the request, or `__QUEUE_MODE__` (the group of consumers that name no group) if no lease is valid.
+/// Applies acknowledgments of a request that names no consumer group. Uses the group that holds the first valid lease
+/// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
 pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     let group = items.iter().find_map(|item| {
         let partition_id = parse_uuid(item.partition_id.as_deref()?)?;

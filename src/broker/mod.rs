@@ -1,10 +1,11 @@
-//! The rules for appending, delivering, acknowledging and deleting messages, as far as they need the database. The
-//! crate `queen_core` contains the rules that work without a database.
+//! The rules for appending, delivering, acknowledging and deleting messages in the database. The crate `queen_core`
+//! contains the rules that work without a database.
 
 pub mod ack_batch;
 pub mod append;
 pub mod browse;
 pub mod cancel;
+pub mod choose_partitions;
 pub mod claim;
 pub mod configure_queue;
 pub mod dead_letter;
@@ -12,7 +13,6 @@ pub mod dead_letter_view;
 pub mod delete_dead_letters;
 pub mod delivery_hints;
 pub mod depth;
-pub mod discover;
 pub mod drop_group;
 pub mod drop_queue;
 pub mod encryption;

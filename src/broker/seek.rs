@@ -78,7 +78,7 @@ fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) ->
     }
 }
 
-/// What a call of [`seek`] would do.
+/// The predicted effect of a [`seek`].
 #[derive(Default)]
 pub struct Effect {
     /// Number of partitions in which [`seek`] would change which messages the group gets.
@@ -195,8 +195,8 @@ fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: 
     }
 }
 
-/// Changes the position at which a group starts to read partitions that it has not read yet, in all queues of the
-/// tenant. Returns the number of queues to which the group is subscribed.
+/// Calls [`set_start`] for the group in every queue of the tenant. Returns the number of queues to which the group is
+/// subscribed.
 pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
@@ -208,7 +208,7 @@ pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, 
     Ok(changed)
 }
 
-/// Changes the position at which a group starts to read partitions that it has not read yet, in one queue.
+/// Sets a group's start position in a queue, which applies to the partitions that the group has not read yet.
 fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) -> bool {
     subscription::lock_group(queue.qid, group_name);
     let Some(group) = subscription::find(tables, queue.qid, group_name) else { return false };
