@@ -25,10 +25,10 @@ pub enum Creation {
     /// A group's cursor in a parallel partition, identified by `gid` and `pid`. A pop holds this lock only while it
     /// claims messages, not until its transaction ends.
     ParallelCursor(i64, i64),
-    /// The right to move or delete a [cursor in a parallel partition](Self::ParallelCursor), identified by `gid` and
-    /// `pid`. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this lock
-    /// in shared mode while it claims messages, to keep out concurrent seeks.
-    MoveParallelCursor(i64, i64),
+    /// The right to move or delete a group's [cursors in parallel partitions](Self::ParallelCursor), identified by
+    /// `gid`. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this lock
+    /// in shared mode while it claims messages. A lock for each partition could fill PostgreSQL's lock table.
+    MoveParallelCursor(i64),
     /// The right to claim messages for a group that has a concurrency limit, identified by `gid`. A pop holds this lock
     /// only while it claims messages, not until its transaction ends.
     Concurrency(i64),
@@ -62,7 +62,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::PartitionKey(qid) => mix(7, qid as u64),
         Creation::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),
         Creation::Concurrency(gid) => mix(10, gid as u64),
-        Creation::MoveParallelCursor(gid, pid) => mix(9, (gid as u64).rotate_left(36) ^ pid as u64),
+        Creation::MoveParallelCursor(gid) => mix(9, gid as u64),
     };
     pg_sys::LOCKTAG {
         locktag_field1: database::current().to_u32(),
