@@ -1,9 +1,9 @@
 -- GET /api/v1/dlq/list with the parameter payload: as dlq_list.sql, but only dead letters for which the first result of the
--- JSON path $12 is neither missing nor false nor null. Checks the next 1000 dead letters, so that the work is limited. So a
+-- JSON path $13 is neither missing nor false nor null. Checks the next 1000 dead letters, so that the work is limited. So a
 -- page can have fewer dead letters than the limit, although there is a next page. Does not count all that match.
 WITH checked AS MATERIALIZED (
     SELECT r.ordinality AS n, r.id, r.page_cursor,
-           coalesce(jsonb_path_query_first(r.payload, $12::text::jsonpath, silent => true) NOT IN ('false', 'null'), false) AS matches
+           coalesce(jsonb_path_query_first(r.payload, $13::text::jsonpath, silent => true) NOT IN ('false', 'null'), false) AS matches
       FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7::text::timestamptz, $8::text::timestamptz, $9, 1000, $11)
            WITH ORDINALITY r),
 found AS MATERIALIZED (SELECT c.n, c.id FROM checked c WHERE c.matches ORDER BY c.n LIMIT $10::int),
@@ -11,6 +11,6 @@ found AS MATERIALIZED (SELECT c.n, c.id FROM checked c WHERE c.matches ORDER BY 
 last AS (SELECT CASE WHEN (SELECT count(*) FROM found) = $10::int THEN (SELECT max(n) FROM found)
                      WHEN (SELECT count(*) FROM checked) = 1000 THEN 1000 END AS n)
 SELECT '{"total":null,"records":['
-       || coalesce((SELECT string_agg(queen.dlq_record_json(f.id, $11), ',' ORDER BY f.n) FROM found f), '')
+       || coalesce((SELECT string_agg(queen.dlq_record_json(f.id, $11, $12), ',' ORDER BY f.n) FROM found f), '')
        || '],"next":' || coalesce(to_json(c.page_cursor)::text, 'null') || '}'
   FROM last l LEFT JOIN checked c ON c.n = l.n

@@ -1461,7 +1461,7 @@ CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint,
                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
                             OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
                             OUT leased_partitions bigint, OUT settled bigint)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_depth';
 
 COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
@@ -1487,7 +1487,7 @@ CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partit
                              OUT leased_partitions bigint, OUT settled bigint, OUT partitions_pending bigint,
                              OUT partitions_with_messages bigint)
     RETURNS SETOF record
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 100000 ROWS 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths';
 
 COMMENT ON FUNCTION queen.depths() IS
@@ -1738,7 +1738,7 @@ REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 -- Result: The number of discarded dead letters.
 -- Errors: 22023 (unknown cause, blank note, both or neither of ids and filter, or invalid filter); QN025 (the filter
 --         matches more than 1000000 dead letters).
--- Tables: queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_discard(
     ids uuid[] DEFAULT NULL,
@@ -1768,11 +1768,26 @@ BEGIN
     IF btrim(coalesce(note, '')) = '' THEN
         RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
     END IF;
+    -- dlq_tally has the counts for all other keys, so the dry run reads no dead letters.
+    IF dry_run AND NOT filter ?| ARRAY['from', 'to', 'payload', 'overtaken'] THEN
+        -- This call only checks the filter.
+        PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
+        SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
+         WHERE t.tenant = me AND t.status = 'pending'
+           AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
+                                            'code', t.error_code, 'fingerprint', t.fingerprint);
+        IF done <= max_records THEN
+            RETURN done;
+        END IF;
+    END IF;
     IF filter IS NOT NULL THEN
         ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, NULL, filter, max_records + 1) s);
         IF cardinality(ids) > max_records THEN
             RAISE EXCEPTION 'the filter matches more than % dead letters', max_records
                   USING ERRCODE = 'QN025', HINT = 'Narrow the filter, for example with from and to.';
+        END IF;
+        IF dry_run THEN
+            RETURN cardinality(ids);
         END IF;
     END IF;
     IF dry_run THEN
@@ -2191,9 +2206,11 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 --   after           The value of next on the previous page. NULL returns the first page.
 --   max_rows        Return at most this many dead letters.
 --   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
+--                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
--- Errors: The same as in queen.dlq_list.
+-- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
 CREATE FUNCTION queen.dlq_list_json(
@@ -2207,16 +2224,17 @@ CREATE FUNCTION queen.dlq_list_json(
     "to" timestamptz DEFAULT NULL,
     after text DEFAULT NULL,
     max_rows int DEFAULT 100,
-    redacted boolean DEFAULT false
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL
 )
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
 
-COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
+COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
 'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
 Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
-REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
 
 -- functions/dlq_move_v1.sql
 
@@ -2511,10 +2529,14 @@ BEGIN
       INTO sample
       FROM unnest(chosen[1:5]) WITH ORDINALITY c(id, n) JOIN queen.dead_letter_record r ON r.id = c.id;
 
-    SELECT count(DISTINCT i.dlq_id) INTO held
-      FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
-     WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
-       AND p.expires_at > clock_timestamp() AND i.dlq_id IN (SELECT unnest(chosen));
+    -- Do not join with the ids: a new plan is not in the statistics, so the planner could compare each item with each id.
+    SELECT count(*) INTO held
+      FROM (SELECT unnest(chosen)
+            INTERSECT
+            SELECT i.dlq_id
+              FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
+             WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
+               AND p.expires_at > clock_timestamp()) shared;
 
     IF dry_run THEN
         SELECT jsonb_build_object('overtaken', jsonb_build_object(
@@ -2758,22 +2780,23 @@ REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
 -- queen.dlq_record_json: returns one dead letter as JSON.
 --
 -- Arguments:
---   dlq_id    Id of the dead letter.
---   redacted  If true, redact an encrypted payload even if the caller may read it.
+--   dlq_id         Id of the dead letter.
+--   redacted       If true, redact an encrypted payload even if the caller may read it.
+--   payload_chars  Return only the beginning of the payload, as in queen.dlq_list_json.
 -- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
 --         does not exist.
--- Errors: 22023 (dlq_id is NULL).
+-- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
-CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false)
+CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
     RETURNS text
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_record_json';
 
-COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean) IS
+COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
 'Returns one dead letter as JSON, or NULL if it does not exist.
 Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
 
 -- functions/dlq_repair.sql
 
@@ -2876,17 +2899,21 @@ REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
--- Tables: queen.dead_letter_record (read).
+-- Tables: queen.dlq_tally, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
     RETURNS TABLE (n bigint, id uuid, consumer_group text)
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
+    -- The best index depends on the keys of the filter.
+    SET plan_cache_mode = force_custom_plan
+    SET jit = off
     AS $$
 #variable_conflict use_column
 DECLARE
-    bad  text;
-    path jsonpath;
+    bad   text;
+    path  jsonpath;
+    kinds uuid[];
 BEGIN
     IF (ids IS NULL) = (filter IS NULL) THEN
         RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
@@ -2906,12 +2933,24 @@ BEGIN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
     END IF;
     path := (filter ->> 'payload')::jsonpath;
+    -- Translate these keys into kinds of dead letters, because only the kind has an index.
+    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+        kinds := ARRAY(
+            SELECT DISTINCT t.kind FROM queen.dlq_tally t
+             WHERE t.tenant = of_tenant
+               AND (filter ->> 'queue' IS NULL OR t.queue = filter ->> 'queue')
+               AND (filter ->> 'consumerGroup' IS NULL OR t.consumer_group = filter ->> 'consumerGroup')
+               AND (filter ->> 'class' IS NULL OR t.failure_class = filter ->> 'class')
+               AND (filter ->> 'code' IS NULL OR t.error_code = filter ->> 'code')
+               AND (filter ->> 'fingerprint' IS NULL OR t.fingerprint = filter ->> 'fingerprint'));
+    END IF;
     RETURN QUERY
     WITH matching AS (
         SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
+           AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
            AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
@@ -3216,7 +3255,7 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
                    partition_ids uuid[])
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 100000 ROWS 10
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_group_lag';
 
 COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS
@@ -3569,7 +3608,8 @@ DECLARE
     replays   constant text[] := ARRAY['replay_moved', 'moved', 'repaired'];
     place     record;
     message   queen.stored_message;
-    dead      queen.dead_letter_record[];
+    dead      uuid[];
+    oldest    record;
     problem   json;
     result    json;
 BEGIN
@@ -3584,14 +3624,16 @@ BEGIN
     EXCEPTION WHEN SQLSTATE 'QN011' OR SQLSTATE 'QN012' THEN
         problem := json_build_object('code', SQLSTATE, 'error', SQLERRM);
     END;
-    dead := ARRAY(SELECT r FROM queen.dead_letter_record r
+    -- Keep only the ids, because an array of rows would contain copies of the payload.
+    dead := ARRAY(SELECT r.id FROM queen.dead_letter_record r
                    WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.tenant = me ORDER BY r.failed_at, r.id);
+    SELECT r.queue, r.partition, r.message_id, r.transaction_id INTO oldest FROM queen.dead_letter_record r WHERE r.id = dead[1];
     IF message.message_id IS NULL AND cardinality(dead) = 0 AND problem IS NULL THEN
         RETURN NULL;
     END IF;
     SELECT json_build_object(
                'address', json_build_object(
-                   'queue', coalesce(place.queue, dead[1].queue), 'partition', coalesce(place.name, dead[1].partition),
+                   'queue', coalesce(place.queue, oldest.queue), 'partition', coalesce(place.name, oldest.partition),
                    'partitionId', $1, 'offset', $2),
                'message', CASE WHEN message.message_id IS NOT NULL THEN json_build_object(
                    'transactionId', message.transaction_id, 'messageId', message.message_id, 'createdAt', message.created_at,
@@ -3611,17 +3653,17 @@ BEGIN
                               'id', d.id, 'group', d.consumer_group, 'status', d.status, 'error', d.error,
                               'class', d.failure_class, 'code', d.error_code, 'fingerprint', d.fingerprint,
                               'attempts', d.attempts, 'failedAt', d.failed_at) ORDER BY d.failed_at, d.id), '[]')
-                     FROM unnest(dead) d),
+                     FROM queen.dead_letter_record d WHERE d.id = ANY (dead)),
                'events', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', e.at, 'action', e.action, 'actor', e.actor, 'planId', e.plan_id, 'dlqId', e.dlq_id,
                               'reason', coalesce(e.detail ->> 'reason', e.detail ->> 'note')) ORDER BY e.seq), '[]')
                      FROM (SELECT e.* FROM queen.dlq_event e
-                            WHERE e.dlq_id IN (SELECT d.id FROM unnest(dead) d) AND e.tenant = me
+                            WHERE e.dlq_id = ANY (dead) AND e.tenant = me
                             UNION
                            SELECT e.* FROM queen.dlq_event e
                             WHERE e.plan_id IN (SELECT i.plan_id FROM queen.replay_item i
-                                                 WHERE i.dlq_id IN (SELECT d.id FROM unnest(dead) d))
+                                                 WHERE i.dlq_id = ANY (dead))
                               AND e.dlq_id IS NULL AND e.tenant = me
                             ORDER BY seq LIMIT 200) e),
                'copies', (
@@ -3649,20 +3691,20 @@ BEGIN
                                                 AND f.detail ? 'messageId' AND f.tenant = me AND f.action = ANY (replays)
                                                 AND f.consumer_group = e.consumer_group) AS failed_again
                              FROM queen.dlq_event e
-                            WHERE e.detail ->> 'originalMessageId' = coalesce(message.message_id, dead[1].message_id)::text
+                            WHERE e.detail ->> 'originalMessageId' = coalesce(message.message_id, oldest.message_id)::text
                               AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)
                             UNION ALL
                            SELECT 'replayed_from', e.queue, r.partition, r.partition_id, r.at_offset,
                                   e.detail ->> 'originalTransactionId', e.at, e.consumer_group, false
                              FROM queen.dlq_event e
                              LEFT JOIN queen.dead_letter_record r ON r.id = e.dlq_id
-                            WHERE e.detail ->> 'messageId' = coalesce(message.message_id, dead[1].message_id)::text
+                            WHERE e.detail ->> 'messageId' = coalesce(message.message_id, oldest.message_id)::text
                               AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c),
                'traces', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', t.created_at, 'name', t.event_type, 'data', t.data, 'group', t.consumer_group)
                               ORDER BY t.created_at, t.id), '[]')
-                     FROM queen.traces($1, coalesce(message.transaction_id, dead[1].transaction_id, '')) t))
+                     FROM queen.traces($1, coalesce(message.transaction_id, oldest.transaction_id, '')) t))
       INTO result;
     RETURN result;
 END
@@ -3974,7 +4016,7 @@ CREATE FUNCTION queen.partition_list(
     RETURNS TABLE (partition text, partition_id uuid, created_at timestamptz, log_start bigint, last_offset bigint,
                    last_write_at timestamptz, oldest_message_at timestamptz, settled bigint, pending bigint, processing bigint,
                    lease_id uuid, lease_expires_at timestamptz, oldest_unsettled_at timestamptz)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 10000 ROWS 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_partition_list';
 
 COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS
@@ -4563,7 +4605,7 @@ CREATE FUNCTION queen.rate(
     until timestamptz DEFAULT now()
 )
     RETURNS TABLE ("time" timestamptz, messages bigint)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 10000 ROWS 60
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
     AS 'MODULE_PATHNAME', 'queen_rate';
 
 COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS
@@ -6332,7 +6374,7 @@ GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, que
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;
@@ -6340,7 +6382,7 @@ GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, 
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_resume_plan(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_run(uuid) TO queen_operator, queen_sidecar;

@@ -15,7 +15,7 @@ CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint,
                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
                             OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
                             OUT leased_partitions bigint, OUT settled bigint)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_depth';
 
 COMMENT ON FUNCTION queen.depth(bigint, bigint) IS

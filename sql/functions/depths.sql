@@ -14,7 +14,7 @@ CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partit
                              OUT leased_partitions bigint, OUT settled bigint, OUT partitions_pending bigint,
                              OUT partitions_with_messages bigint)
     RETURNS SETOF record
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 100000 ROWS 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths';
 
 COMMENT ON FUNCTION queen.depths() IS

@@ -14,7 +14,7 @@
 -- Result: The number of discarded dead letters.
 -- Errors: 22023 (unknown cause, blank note, both or neither of ids and filter, or invalid filter); QN025 (the filter
 --         matches more than 1000000 dead letters).
--- Tables: queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_discard(
     ids uuid[] DEFAULT NULL,
@@ -44,11 +44,26 @@ BEGIN
     IF btrim(coalesce(note, '')) = '' THEN
         RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
     END IF;
+    -- dlq_tally has the counts for all other keys, so the dry run reads no dead letters.
+    IF dry_run AND NOT filter ?| ARRAY['from', 'to', 'payload', 'overtaken'] THEN
+        -- This call only checks the filter.
+        PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
+        SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
+         WHERE t.tenant = me AND t.status = 'pending'
+           AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
+                                            'code', t.error_code, 'fingerprint', t.fingerprint);
+        IF done <= max_records THEN
+            RETURN done;
+        END IF;
+    END IF;
     IF filter IS NOT NULL THEN
         ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, NULL, filter, max_records + 1) s);
         IF cardinality(ids) > max_records THEN
             RAISE EXCEPTION 'the filter matches more than % dead letters', max_records
                   USING ERRCODE = 'QN025', HINT = 'Narrow the filter, for example with from and to.';
+        END IF;
+        IF dry_run THEN
+            RETURN cardinality(ids);
         END IF;
     END IF;
     IF dry_run THEN

@@ -13,9 +13,11 @@
 --   after           The value of next on the previous page. NULL returns the first page.
 --   max_rows        Return at most this many dead letters.
 --   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
+--                   payload, and payloadBytes, the length of the whole payload.
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
--- Errors: The same as in queen.dlq_list.
+-- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
 CREATE FUNCTION queen.dlq_list_json(
@@ -29,14 +31,15 @@ CREATE FUNCTION queen.dlq_list_json(
     "to" timestamptz DEFAULT NULL,
     after text DEFAULT NULL,
     max_rows int DEFAULT 100,
-    redacted boolean DEFAULT false
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL
 )
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
 
-COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
+COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
 'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
 Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
-REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
+REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;

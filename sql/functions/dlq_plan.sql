@@ -124,10 +124,14 @@ BEGIN
       INTO sample
       FROM unnest(chosen[1:5]) WITH ORDINALITY c(id, n) JOIN queen.dead_letter_record r ON r.id = c.id;
 
-    SELECT count(DISTINCT i.dlq_id) INTO held
-      FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
-     WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
-       AND p.expires_at > clock_timestamp() AND i.dlq_id IN (SELECT unnest(chosen));
+    -- Do not join with the ids: a new plan is not in the statistics, so the planner could compare each item with each id.
+    SELECT count(*) INTO held
+      FROM (SELECT unnest(chosen)
+            INTERSECT
+            SELECT i.dlq_id
+              FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
+             WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
+               AND p.expires_at > clock_timestamp()) shared;
 
     IF dry_run THEN
         SELECT jsonb_build_object('overtaken', jsonb_build_object(

@@ -1,20 +1,21 @@
 -- queen.dlq_record_json: returns one dead letter as JSON.
 --
 -- Arguments:
---   dlq_id    Id of the dead letter.
---   redacted  If true, redact an encrypted payload even if the caller may read it.
+--   dlq_id         Id of the dead letter.
+--   redacted       If true, redact an encrypted payload even if the caller may read it.
+--   payload_chars  Return only the beginning of the payload, as in queen.dlq_list_json.
 -- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
 --         does not exist.
--- Errors: 22023 (dlq_id is NULL).
+-- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
-CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false)
+CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
     RETURNS text
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_record_json';
 
-COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean) IS
+COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
 'Returns one dead letter as JSON, or NULL if it does not exist.
 Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean) TO queen_viewer, queen_sidecar;
+REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;

@@ -11,17 +11,21 @@
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
--- Tables: queen.dead_letter_record (read).
+-- Tables: queen.dlq_tally, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
     RETURNS TABLE (n bigint, id uuid, consumer_group text)
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
+    -- The best index depends on the keys of the filter.
+    SET plan_cache_mode = force_custom_plan
+    SET jit = off
     AS $$
 #variable_conflict use_column
 DECLARE
-    bad  text;
-    path jsonpath;
+    bad   text;
+    path  jsonpath;
+    kinds uuid[];
 BEGIN
     IF (ids IS NULL) = (filter IS NULL) THEN
         RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
@@ -41,12 +45,24 @@ BEGIN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
     END IF;
     path := (filter ->> 'payload')::jsonpath;
+    -- Translate these keys into kinds of dead letters, because only the kind has an index.
+    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+        kinds := ARRAY(
+            SELECT DISTINCT t.kind FROM queen.dlq_tally t
+             WHERE t.tenant = of_tenant
+               AND (filter ->> 'queue' IS NULL OR t.queue = filter ->> 'queue')
+               AND (filter ->> 'consumerGroup' IS NULL OR t.consumer_group = filter ->> 'consumerGroup')
+               AND (filter ->> 'class' IS NULL OR t.failure_class = filter ->> 'class')
+               AND (filter ->> 'code' IS NULL OR t.error_code = filter ->> 'code')
+               AND (filter ->> 'fingerprint' IS NULL OR t.fingerprint = filter ->> 'fingerprint'));
+    END IF;
     RETURN QUERY
     WITH matching AS (
         SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
           FROM queen.dead_letter_record r
          WHERE r.tenant = of_tenant AND r.status = 'pending'
            AND (ids IS NULL OR r.id = ANY (ids))
+           AND (kinds IS NULL OR r.kind = ANY (kinds))
            AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
            AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
            AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')

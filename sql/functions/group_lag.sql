@@ -17,7 +17,7 @@
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
                    partition_ids uuid[])
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 100000 ROWS 10
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_group_lag';
 
 COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS

@@ -36,7 +36,8 @@ DECLARE
     replays   constant text[] := ARRAY['replay_moved', 'moved', 'repaired'];
     place     record;
     message   queen.stored_message;
-    dead      queen.dead_letter_record[];
+    dead      uuid[];
+    oldest    record;
     problem   json;
     result    json;
 BEGIN
@@ -51,14 +52,16 @@ BEGIN
     EXCEPTION WHEN SQLSTATE 'QN011' OR SQLSTATE 'QN012' THEN
         problem := json_build_object('code', SQLSTATE, 'error', SQLERRM);
     END;
-    dead := ARRAY(SELECT r FROM queen.dead_letter_record r
+    -- Keep only the ids, because an array of rows would contain copies of the payload.
+    dead := ARRAY(SELECT r.id FROM queen.dead_letter_record r
                    WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.tenant = me ORDER BY r.failed_at, r.id);
+    SELECT r.queue, r.partition, r.message_id, r.transaction_id INTO oldest FROM queen.dead_letter_record r WHERE r.id = dead[1];
     IF message.message_id IS NULL AND cardinality(dead) = 0 AND problem IS NULL THEN
         RETURN NULL;
     END IF;
     SELECT json_build_object(
                'address', json_build_object(
-                   'queue', coalesce(place.queue, dead[1].queue), 'partition', coalesce(place.name, dead[1].partition),
+                   'queue', coalesce(place.queue, oldest.queue), 'partition', coalesce(place.name, oldest.partition),
                    'partitionId', $1, 'offset', $2),
                'message', CASE WHEN message.message_id IS NOT NULL THEN json_build_object(
                    'transactionId', message.transaction_id, 'messageId', message.message_id, 'createdAt', message.created_at,
@@ -78,17 +81,17 @@ BEGIN
                               'id', d.id, 'group', d.consumer_group, 'status', d.status, 'error', d.error,
                               'class', d.failure_class, 'code', d.error_code, 'fingerprint', d.fingerprint,
                               'attempts', d.attempts, 'failedAt', d.failed_at) ORDER BY d.failed_at, d.id), '[]')
-                     FROM unnest(dead) d),
+                     FROM queen.dead_letter_record d WHERE d.id = ANY (dead)),
                'events', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', e.at, 'action', e.action, 'actor', e.actor, 'planId', e.plan_id, 'dlqId', e.dlq_id,
                               'reason', coalesce(e.detail ->> 'reason', e.detail ->> 'note')) ORDER BY e.seq), '[]')
                      FROM (SELECT e.* FROM queen.dlq_event e
-                            WHERE e.dlq_id IN (SELECT d.id FROM unnest(dead) d) AND e.tenant = me
+                            WHERE e.dlq_id = ANY (dead) AND e.tenant = me
                             UNION
                            SELECT e.* FROM queen.dlq_event e
                             WHERE e.plan_id IN (SELECT i.plan_id FROM queen.replay_item i
-                                                 WHERE i.dlq_id IN (SELECT d.id FROM unnest(dead) d))
+                                                 WHERE i.dlq_id = ANY (dead))
                               AND e.dlq_id IS NULL AND e.tenant = me
                             ORDER BY seq LIMIT 200) e),
                'copies', (
@@ -116,20 +119,20 @@ BEGIN
                                                 AND f.detail ? 'messageId' AND f.tenant = me AND f.action = ANY (replays)
                                                 AND f.consumer_group = e.consumer_group) AS failed_again
                              FROM queen.dlq_event e
-                            WHERE e.detail ->> 'originalMessageId' = coalesce(message.message_id, dead[1].message_id)::text
+                            WHERE e.detail ->> 'originalMessageId' = coalesce(message.message_id, oldest.message_id)::text
                               AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)
                             UNION ALL
                            SELECT 'replayed_from', e.queue, r.partition, r.partition_id, r.at_offset,
                                   e.detail ->> 'originalTransactionId', e.at, e.consumer_group, false
                              FROM queen.dlq_event e
                              LEFT JOIN queen.dead_letter_record r ON r.id = e.dlq_id
-                            WHERE e.detail ->> 'messageId' = coalesce(message.message_id, dead[1].message_id)::text
+                            WHERE e.detail ->> 'messageId' = coalesce(message.message_id, oldest.message_id)::text
                               AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c),
                'traces', (
                    SELECT coalesce(json_agg(json_build_object(
                               'at', t.created_at, 'name', t.event_type, 'data', t.data, 'group', t.consumer_group)
                               ORDER BY t.created_at, t.id), '[]')
-                     FROM queen.traces($1, coalesce(message.transaction_id, dead[1].transaction_id, '')) t))
+                     FROM queen.traces($1, coalesce(message.transaction_id, oldest.transaction_id, '')) t))
       INTO result;
     RETURN result;
 END

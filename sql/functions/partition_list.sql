@@ -32,7 +32,7 @@ CREATE FUNCTION queen.partition_list(
     RETURNS TABLE (partition text, partition_id uuid, created_at timestamptz, log_start bigint, last_offset bigint,
                    last_write_at timestamptz, oldest_message_at timestamptz, settled bigint, pending bigint, processing bigint,
                    lease_id uuid, lease_expires_at timestamptz, oldest_unsettled_at timestamptz)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 10000 ROWS 1000
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_partition_list';
 
 COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS

@@ -22,7 +22,7 @@ CREATE FUNCTION queen.rate(
     until timestamptz DEFAULT now()
 )
     RETURNS TABLE ("time" timestamptz, messages bigint)
-    LANGUAGE c STABLE PARALLEL RESTRICTED COST 10000 ROWS 60
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
     AS 'MODULE_PATHNAME', 'queen_rate';
 
 COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS

@@ -1,5 +1,6 @@
 //! Lists dead letters as JSON, for queen's HTTP server and the command `queen dlq`.
 
+use crate::api::arguments;
 use crate::api::dlq::{FilterArguments, PageArguments, list, redaction};
 use crate::broker::dead_letter_view::{PayloadReader, VisiblePayload};
 use crate::error::Result;
@@ -19,13 +20,31 @@ use std::fmt::Write;
 /// a page of its own.
 const PAGE_BYTES: usize = 16 << 20;
 
-pub fn dlq_list_json(call: &Call, (filter, page): (FilterArguments<'_>, PageArguments<'_>)) -> Result<Datum> {
+arguments! {
+    pub struct PreviewArguments {
+        payload_chars: Option<i32>,
+    }
+}
+
+impl PreviewArguments {
+    /// Returns `None` if the caller wants whole payloads.
+    fn max_chars(&self) -> Result<Option<usize>> {
+        let chars = arguments::not_negative(self.payload_chars, "payload_chars", 0)? as usize;
+        Ok(self.payload_chars.map(|_| chars))
+    }
+}
+
+pub fn dlq_list_json(
+    call: &Call,
+    (filter, page, preview): (FilterArguments<'_>, PageArguments<'_>, PreviewArguments),
+) -> Result<Datum> {
+    let max_chars = preview.max_chars()?;
     let records = list(&filter, &page)?;
     let mut reader = PayloadReader::new(redaction(page.redacted));
     let mut out = String::from("{\"records\":[");
     let (mut written, mut last) = (0, None);
     records.each(|record| {
-        let json = as_json(&record, &reader.read(&record)?);
+        let json = as_json(&record, &reader.read(&record)?, max_chars);
         if written > 0 {
             if out.len() + json.len() > PAGE_BYTES {
                 return Ok(false);
@@ -51,15 +70,16 @@ arguments! {
     }
 }
 
-pub fn dlq_record_json(call: &Call, args: DlqRecordJsonArguments) -> Result<Datum> {
+pub fn dlq_record_json(call: &Call, (args, preview): (DlqRecordJsonArguments, PreviewArguments)) -> Result<Datum> {
+    let max_chars = preview.max_chars()?;
     let Some(record) = dead_letter::find(settings::tenant()?, args.dlq_id) else { return Ok(call.null()) };
     let payload = PayloadReader::new(redaction(args.redacted)).read(&record)?;
-    Ok(call.value(Value::Text(&as_json(&record, &payload))))
+    Ok(call.value(Value::Text(&as_json(&record, &payload, max_chars))))
 }
 
 /// Writes a dead letter as JSON. Copies the payload byte for byte instead of using jsonb, because jsonb cannot
-/// represent some valid JSON texts.
-fn as_json(record: &Record, payload: &VisiblePayload<'_>) -> String {
+/// represent some valid JSON texts. With `max_chars`, writes the beginning of the payload as a string instead.
+fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usize>) -> String {
     let raw = |text: &str| -> Box<RawValue> {
         RawValue::from_string(text.to_owned()).unwrap_or_else(|_| {
             // A payload that could not be decrypted is not JSON, so write it as a JSON string.
@@ -78,7 +98,12 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>) -> String {
         offset: i64,
         message_id: String,
         transaction_id: &'a str,
-        data: Box<RawValue>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        data: Option<Box<RawValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        payload_text: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        payload_bytes: Option<usize>,
         headers: Option<Box<RawValue>>,
         trace_id: Option<String>,
         producer: Option<&'a str>,
@@ -109,7 +134,9 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>) -> String {
         offset: record.offset,
         message_id: id::format(record.message_id),
         transaction_id: &record.transaction_id,
-        data: raw(&payload.text),
+        data: max_chars.is_none().then(|| raw(&payload.text)),
+        payload_text: max_chars.map(|chars| payload.text.chars().take(chars).collect()),
+        payload_bytes: max_chars.map(|_| payload.text.len()),
         headers: headers.map(raw),
         trace_id: record.trace_id.map(id::format),
         producer: record.producer.as_deref(),

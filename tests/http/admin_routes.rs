@@ -527,6 +527,9 @@ async fn lists_cover_1_000_partitions_and_report_that_there_are_more() {
     assert_eq!((&newest["searchedPartitions"], &newest["messages"][0]["data"]), (&json!(1000), &json!("newest")));
     let old = http.get(&format!("{listing}&partition=p0000")).await.expect(200);
     assert_eq!((&old["searchedPartitions"], &old["messages"][0]["data"]), (&Value::Null, &json!(0)));
+    // The partition of the leased message may not be among those that were written to last.
+    let leased = http.get(&format!("{listing}&status=processing")).await.expect(200);
+    assert_eq!((&leased["searchedPartitions"], &leased["total"]), (&Value::Null, &json!(1)));
     // On a slow machine, the server reuses the counts of the first request for a while.
     let deadline = Instant::now() + Duration::from_secs(30);
     let response = loop {

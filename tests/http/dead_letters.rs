@@ -703,3 +703,20 @@ async fn failures_and_records_of_a_plan_are_listed() {
     assert_eq!((&rest["records"][0]["state"], &rest["records"][0]["now"]), (&json!("planned"), &Value::Null));
     http.get(&format!("/api/v1/dlq/plans/{}/records", Uuid::nil())).await.expect(404);
 }
+
+#[tokio::test]
+async fn payload_chars_shortens_the_payloads_of_dead_letters() {
+    let http = crate::sidecar().await;
+    http.push("q", &[json!("äöü and more")]).await;
+    http.ack(&http.pop("q", "consumerGroup=g&subscriptionMode=all").await[0], "dlq").await;
+    let whole = &list_records(&http, "q").await[0];
+    assert_eq!((&whole["data"], whole.get("payloadText")), (&json!("äöü and more"), None));
+    let one = format!("{}?", whole["id"].as_str().unwrap());
+    for (path, pointer) in [("list?", "/records/0"), ("list?payload=%24&", "/records/0"), (&one, "/record")] {
+        let response = http.get(&format!("/api/v1/dlq/{path}payloadChars=3")).await.expect(200);
+        let record = response.pointer(pointer).unwrap();
+        assert_eq!((&record["payloadText"], &record["payloadBytes"]), (&json!("\"äö"), &json!(17)), "{path}");
+        assert_eq!(record.get("data"), None, "{path}");
+        http.get(&format!("/api/v1/dlq/{path}payloadChars=-1")).await.expect(400);
+    }
+}

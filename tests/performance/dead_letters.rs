@@ -38,6 +38,14 @@ impl DeadLetters {
                    FROM queen.dead_letter_record GROUP BY 1, 2, 3, 4, 5, 6, 7, 8"
             ))
             .await;
+        // One rare failure, which has the same size in each database.
+        backend.run("SELECT queen.push('refunds', '1', partition => n::text) FROM generate_series(1, 10) n").await;
+        backend
+            .run(
+                "SELECT queen.nack(m.lease_id, m.transaction_id, 'no account', 'dlq')
+                   FROM generate_series(1, 10) n, queen.pop('refunds', 'g', 1, n::text, subscription_mode => 'all') m",
+            )
+            .await;
         // As autovacuum would.
         backend.run("VACUUM ANALYZE queen.dead_letter_record").await;
         let middle = backend
@@ -80,12 +88,35 @@ async fn queries_cost_the_same_with_20_000_and_1_000_000_dead_letters() {
         "SELECT * FROM queen.dlq_stats()",
         "SELECT * FROM queen.dlq_failures()",
         "SELECT * FROM queen.dlq_depth",
+        r#"SELECT queen.dlq_plan('r', 'c', filter => '{"queue": "refunds"}', dry_run => true)"#,
+        r#"SELECT queen.dlq_discard(NULL, 'test', 'n', filter => '{"queue": "orders"}', dry_run => true)"#,
     ] {
         report
             .compare(&format!("dlq/{sql}"), 2.0, &few, &many, async |side: &DeadLetters| side.query_cost(sql).await)
             .await;
     }
     report.assert_within_limits();
+}
+
+/// Comparisons in memory access no pages, so this test counts them in the query plans.
+#[tokio::test]
+async fn dry_run_does_not_compare_each_dead_letter_with_each_item_of_a_new_plan() {
+    let DeadLetters { backend, .. } = DeadLetters::open(4_000).await;
+    backend.run(r#"ANALYZE; SELECT queen.dlq_plan('r', 'c', filter => '{"consumerGroup": "g0"}')"#).await;
+    // The planner prefers nested loops by itself only for larger plans, which would make this test slow.
+    backend.run("SET enable_hashjoin = off; SET enable_mergejoin = off").await;
+    backend
+        .run(
+            r#"LOAD 'auto_explain'; SET auto_explain.log_min_duration = 0; SET auto_explain.log_analyze = on;
+               SET auto_explain.log_nested_statements = on;
+               SELECT queen.dlq_plan('r', 'c', filter => '{"consumerGroup": "g1"}', dry_run => true)"#,
+        )
+        .await;
+    let log = cluster().log();
+    assert!(log.contains("on replay_item"), "the log has no query plans");
+    let removed = |line: &str| line.split_once("Rows Removed by Join Filter: ")?.1.parse::<u64>().ok();
+    let comparisons: u64 = log.lines().filter_map(removed).sum();
+    assert!(comparisons < 50_000, "{comparisons} comparisons for two plans of 1,000 dead letters");
 }
 
 /// A group that acks one message in each of 20 partitions, always with the same status.
@@ -189,6 +220,29 @@ async fn status_of_a_replay_plan_costs_the_same_with_10_and_2_000_partitions() {
                 assert_eq!(backend.number(settled, &[plan]).await, 1);
             };
             backend.cost(1, status).await
+        })
+        .await;
+    report.assert_within_limits();
+}
+
+#[tokio::test]
+async fn life_of_a_message_does_not_read_the_payload_of_its_dead_letter() {
+    let backend = Backend::open(&cluster().fresh_database().await).await;
+    backend
+        .run(
+            "SELECT queen.push(queue, (SELECT jsonb_agg(md5(n::text)) FROM generate_series(1, 50000) n))
+               FROM unnest(ARRAY['waiting', 'failed']) queue",
+        )
+        .await;
+    backend
+        .run("SELECT queen.nack(lease_id, transaction_id, 'e', 'dlq') FROM queen.pop('failed', 'g', subscription_mode => 'all')")
+        .await;
+    let mut report = Report::default();
+    report
+        .compare("message_life/dead letter", 1.5, &"waiting", &"failed", async |queue| {
+            let life =
+                format!("SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = '{queue}'");
+            backend.cost(1, backend.run(&life)).await
         })
         .await;
     report.assert_within_limits();

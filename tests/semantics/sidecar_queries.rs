@@ -617,3 +617,17 @@ async fn messages_can_be_limited_to_some_partitions() {
     assert_eq!(found("'q', 'a',").await, "");
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages(partition_ids => '{}')").await, "0");
 }
+
+/// PostgreSQL plans a parallel query if one of its tables is large. These functions take new snapshots, which PostgreSQL
+/// refuses during such a query.
+#[tokio::test]
+async fn counts_work_in_queries_that_postgresql_would_run_in_parallel() {
+    let db = Db::new().await;
+    crate::support::push_and_file_dead_letter(&db, "g").await;
+    db.run("CREATE TABLE many AS SELECT generate_series(1, 1000)").await;
+    db.run("SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0").await;
+    for call in ["depth(1, NULL)", "depths()", "group_lag('q')", "partition_list('q')", "rate('q')"] {
+        let query = format!("SELECT count(*) > 0, (SELECT count(*) FROM many) FROM queen.{call}");
+        assert_eq!(db.rows(&query).await, "t|1000", "{call}");
+    }
+}

@@ -2,15 +2,17 @@
 
 use crate::database::Statement;
 
-/// Lists dead letters. The parameters are the filters of `dlq_list`, `after`, the limit, and whether to redact
-/// payloads. Returns a JSON object with the keys `total`, `records` and `next`.
+/// Lists dead letters. The parameters are the filters of `dlq_list`, `after`, the limit, whether to redact payloads,
+/// and `payload_chars`. Returns a JSON object with the keys `total`, `records` and `next`.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
 /// Lists dead letters like [`LIST`], with a JSON path as an additional parameter, which their payloads must match.
 pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
-/// Lists the failures that dead letters have in common. The parameters are those of [`LIST`] without the last one.
+/// Lists the failures that dead letters have in common. The parameters are those of [`LIST`] without the last two.
 pub const FAILURES: Statement = include_str!("../../sql/dlq_failures.sql");
 /// Returns one dead letter, and all actions on it.
 pub const RECORD: Statement = include_str!("../../sql/dlq_record.sql");
+/// The value of `payload_chars`, the last parameter of [`LIST`] and [`RECORD`], that does not shorten payloads.
+pub const WHOLE_PAYLOAD: Option<i32> = None;
 pub const STATS: Statement = include_str!("../../sql/dlq_stats.sql");
 pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
 /// Lists replay plans, the newest first.

@@ -1,4 +1,4 @@
-use crate::database::dead_letters::LIST;
+use crate::database::dead_letters::{LIST, WHOLE_PAYLOAD};
 use crate::dlq_cli::filter::Filter;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
@@ -60,7 +60,20 @@ impl List {
         let is_redacted = !self.payload;
         db.call(
             LIST,
-            &[queue, consumer_group, class, code, fingerprint, &self.status, from, to, &after, &limit, &is_redacted],
+            &[
+                queue,
+                consumer_group,
+                class,
+                code,
+                fingerprint,
+                &self.status,
+                from,
+                to,
+                &after,
+                &limit,
+                &is_redacted,
+                &WHOLE_PAYLOAD,
+            ],
         )
         .await
     }

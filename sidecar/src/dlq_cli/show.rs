@@ -1,4 +1,4 @@
-use crate::database::dead_letters::RECORD;
+use crate::database::dead_letters::{RECORD, WHOLE_PAYLOAD};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::{Session, id};
@@ -24,7 +24,7 @@ pub struct Show {
 
 impl Show {
     pub async fn run(self, db: &Session) -> Outcome {
-        let mut found = db.call(RECORD, &[&self.id, &!self.payload]).await?;
+        let mut found = db.call(RECORD, &[&self.id, &!self.payload, &WHOLE_PAYLOAD]).await?;
         if found.is_null() {
             return Err(Failure::not_found(format!("there is no dead letter {}", self.id)));
         }

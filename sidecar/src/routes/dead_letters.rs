@@ -48,8 +48,9 @@ fn filter(context: &Context, group: &str) -> [Option<String>; 9] {
 async fn list(context: Context) -> HandlerResult {
     let filter = filter(&context, "consumerGroup");
     let (limit, is_redacted, payload) = (context.limit()?, context.is_redacted()?, context.text("payload"));
+    let payload_chars = context.number::<i32>("payloadChars")?;
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
-    params.extend([&limit as Param<'_>, &is_redacted]);
+    params.extend([&limit as Param<'_>, &is_redacted, &payload_chars]);
     if payload.is_none() {
         return context.query(LIST, &params).await;
     }
@@ -66,7 +67,8 @@ async fn failures(context: Context) -> HandlerResult {
 }
 
 async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
-    context.find(RECORD, &[&record_id(&id)?, &context.is_redacted()?], NO_RECORD).await
+    let payload_chars = context.number::<i32>("payloadChars")?;
+    context.find(RECORD, &[&record_id(&id)?, &context.is_redacted()?, &payload_chars], NO_RECORD).await
 }
 
 async fn stats(context: Context) -> HandlerResult {

@@ -54,8 +54,8 @@ async fn list(context: Context) -> HandlerResult {
     let is_past = |time: &String| {
         timestamps::parse(time).is_some_and(|time| time < OffsetDateTime::now_utc() - Duration::from_secs(60))
     };
-    let is_narrow =
-        [&partition, &namespace, &task, &after].iter().any(|name| name.is_some()) || to.as_ref().is_some_and(is_past);
+    let is_narrow = [&partition, &namespace, &task, &status, &after].iter().any(|name| name.is_some())
+        || to.as_ref().is_some_and(is_past);
     let partitions = if is_narrow { None } else { last_written(&context, queue.clone()).await? };
     let (limit, offset, offsets) = (limit.into(), offset.into(), None);
     let list =
