@@ -401,6 +401,7 @@ const scenarios = {
         }
         await ada.page.goto(address(`messages?queue=${queue}`))
         const link = ada.page.getByRole("link", { name: "long" })
+        await ada.see(/^251 kB/)
         await link.focus()
         await ada.keys("Space")
         await download()
@@ -410,6 +411,11 @@ const scenarios = {
         assert(await ada.page.getByRole("button", { name: "Copy", exact: true }).count() === 0, "the beginning of a payload can be copied")
         await ada.click(ada.page.getByRole("link", { name: "Push a copy…" }))
         await ada.see("This payload is too long for this page.")
+        await consume(queue, { status: "dlq" })
+        await ada.page.goto(address(`dead-letters?queue=${queue}`))
+        await download()
+        const [list] = await Promise.all([ada.page.waitForResponse(/dlq\/list/), ada.click(ada.page.getByRole("link", { name: "Show it" }))])
+        assert((await list.body()).length < 10_000, "the list of dead letters contains the payload")
         await ada.leave()
     },
 
@@ -561,6 +567,61 @@ const scenarios = {
         await ada.see("The order changes: 1 message")
         await ada.page.getByLabel("Leave out messages that would change the order").check()
         await ada.button("Plan replay of 1 message").waitFor()
+        await ada.leave()
+    },
+
+    async "a list shows one page at a time, and a reload keeps a failure of a later page"(browser) {
+        const queue = await pushedMessages([])
+        for (let n = 1; n <= 51; n++) {
+            await call("push", { items: [{ queue, payload: n }] })
+            await consume(queue, { status: "dlq", error: `rule ${[...String(n)].map(digit => "klmnopqrst"[digit]).join("")}` })
+        }
+        const ada = await person(browser, PLANNER_TOKEN)
+        const rows = ada.page.locator(".failures [data-row]")
+        await ada.page.goto(address(`dead-letters?queue=${queue}`))
+        for (const [button, page, length] of [["Next page", 2, 1], ["Previous page", 1, 50], ["Next page", 2, 1]]) {
+            await ada.click(ada.button(button))
+            await ada.see(new RegExp(`^Page ${page}$`))
+            assert(await rows.count() === length, `page ${page} has ${await rows.count()} rows`)
+        }
+        await ada.click(rows)
+        await ada.click(ada.button("Plan replay of 1"))
+        await ada.page.reload()
+        const button = await ada.button(/^Plan replay of \d+ message/).textContent()
+        assert(button === "Plan replay of 1 message", `the form offers "${button}"`)
+        await ada.page.goto(address(""))
+        await ada.see(/Smaller failures have \d+ more dead letters/)
+        await call("dlq/discard", { filter: { queue }, cause: "test", note: "later scenarios need short lists" })
+        await ada.leave()
+    },
+
+    async "a slow dry run of a large failure is not repeated, and leads to a plan"(browser) {
+        const queue = await failedMessages(1)
+        const ada = await person(browser, PLANNER_TOKEN)
+        const requests = []
+        let samples = 0
+        // Each sample has more dead letters, and the dry run takes as long as two samples.
+        await ada.page.route("**/status/now", async route => {
+            const json = await call("status/now")
+            json.totals.deadLetters = ++samples
+            await route.fulfill({ json })
+        })
+        await ada.page.route("**/dlq/plans", async route => {
+            const request = route.request().postDataJSON()
+            requests.push(request)
+            if (!request.dryRun) return route.continue()
+            for (let n = 0; n < 2; n++) await ada.page.waitForResponse("**/status/now")
+            await route.fulfill({ json: { ...await call("dlq/plans", request), planned: 300_000 } })
+        })
+        await ada.page.goto(address(`dead-letters?queue=${queue}&plan=1`))
+        await ada.see("only the first 1 were checked")
+        assert(requests.length === 1, `${requests.length} dry runs`)
+        await ada.page.getByLabel("Why did they fail?").fill("outage")
+        await ada.page.getByLabel("What has fixed it?").fill("restart")
+        await ada.click(ada.button("Plan replay of 300,000 messages"))
+        await ada.see("Another person has to approve this.")
+        assert(requests.every(request => request.maxRecords >= 300_000), "the server would refuse the plan")
+        await ada.page.unrouteAll({ behavior: "ignoreErrors" })
         await ada.leave()
     },
 

@@ -275,5 +275,7 @@ fn alerts_and_replays_work_in_a_browser() {
         .output()
         .expect("this test needs the program node: scripts/prerequisites.sh node");
     let (report, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    // With --nocapture, this shows the clicks and times of the scenarios.
+    println!("{report}");
     assert!(output.status.success(), "a scenario failed:\n{report}{errors}");
 }

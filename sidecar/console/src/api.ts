@@ -84,8 +84,9 @@ export interface DeadLetter {
     offset: number
     messageId: string
     transactionId: string
-    /** The payload as JSON text. */
-    data: string
+    /** The payload as JSON text, or its beginning. */
+    payloadText: string
+    payloadBytes: number
     headers: Record<string, unknown> | null
     producer: string | null
     traceId: string | null
@@ -145,6 +146,7 @@ export interface PlanRequest extends Selection {
     remediation: string
     rate?: number
     canary?: number
+    maxRecords?: number
     toQueue?: string
     toPartition?: string
 }
@@ -155,7 +157,7 @@ export interface PlannedReplay {
     needsApproval: boolean
     queues: { queue: string; records: number }[]
     sample: { dlqId: string; transactionId: string; consumerGroup: string; error: string | null }[]
-    overtaken: { count: number; sample: { dlqId: string; transactionId: string; partition: string; later: number }[] }
+    overtaken: { count: number; checked: number; sample: { dlqId: string; transactionId: string; partition: string; later: number }[] }
     /** What the messages mean for the business, from a function of the queue's owner. */
     effect?: { rows: { label: string; value: string }[]; error: string | null } | null
 }
@@ -409,20 +411,26 @@ const MOST_EMPTY_PAGES = 20
 /** Lists dead letters. With a JSON path in the filter, a page of the server can be empty although there is a next one. */
 export async function getDeadLetters({ group, ...filter }: Filter, after?: string): Promise<DeadLetterPage> {
     for (let pages = 1; ; pages++) {
-        const page = await getRecords<DeadLetterPage>("api/v1/dlq/list", { ...filter, consumerGroup: group, after, limit: 100 })
+        const page = await get<DeadLetterPage>("api/v1/dlq/list", { ...filter, consumerGroup: group, after, limit: LIST, redacted: true, payloadChars: 0 })
         if (page.records.length || !page.next || pages === MOST_EMPTY_PAGES) return page
         after = page.next
     }
 }
-export const getDeadLetter = (id: string) =>
-    getRecords<{ record: DeadLetter; events: AuditEvent[]; ancestry: Ancestor[] }>(`api/v1/dlq/${encodeURIComponent(id)}`, {})
+export const getDeadLetter = (id: string, payloadChars: number) =>
+    get<{ record: DeadLetter; events: AuditEvent[]; ancestry: Ancestor[] }>(`api/v1/dlq/${encodeURIComponent(id)}`, { redacted: true, payloadChars })
+/** Returns the whole payload of a dead letter as JSON text. */
+export const getDeadLetterPayload = async (id: string) =>
+    (await getRecords<{ record: { data: string } }>(`api/v1/dlq/${encodeURIComponent(id)}`, {})).record.data
 export const getPlans = async () => (await get<{ plans: Plan[] }>("api/v1/dlq/plans", { limit: 200 })).plans
 export const getPlan = (id: string) => get<PlanStatus>(`api/v1/dlq/plans/${encodeURIComponent(id)}`)
 export const getPlanRecords = (id: string, state?: string, after?: string) =>
     get<{ next: string | null; records: PlanRecord[] }>(`api/v1/dlq/plans/${encodeURIComponent(id)}/records`, { state, after })
 
+/** The server refuses a plan with more dead letters than this, unless the request has a higher `maxRecords`. */
+export const DEFAULT_MAX_RECORDS = 100_000
+export const HIGHEST_MAX_RECORDS = 1_000_000
 export const planReplay = (plan: PlanRequest) => post<PlannedReplay>("api/v1/dlq/plans", JSON.stringify(plan))
-export const tryPlan = (plan: PlanRequest) => post<PlannedReplay>("api/v1/dlq/plans", JSON.stringify({ ...plan, dryRun: true }))
+export const tryPlan = (plan: PlanRequest) => post<PlannedReplay>("api/v1/dlq/plans", JSON.stringify({ ...plan, maxRecords: HIGHEST_MAX_RECORDS, dryRun: true }))
 /** Plans a repair. The payload is sent as the given text, because the approval is for exactly this text. */
 export const planRepair = (id: string, payload: string, reason: string, remediation: string) =>
     post<PlannedReplay>("api/v1/dlq/plans", withJson({ ids: [id], reason, remediation }, "repair", payload))

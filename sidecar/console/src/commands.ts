@@ -29,7 +29,7 @@ const curl = (path: string, body: object | string) =>
 
 export function planCommands(plan: PlanRequest): Commands {
     const extras = [
-        ["rate", "rate", plan.rate], ["canary", "canary", plan.canary],
+        ["rate", "rate", plan.rate], ["canary", "canary", plan.canary], ["max-records", "max_records", plan.maxRecords],
         ["to-queue", "to_queue", plan.toQueue], ["to-partition", "to_partition", plan.toPartition],
     ].filter(([, , value]) => value !== undefined && value !== "")
     const commands: Commands = [

@@ -1,5 +1,5 @@
 // Loads the data of a page, and keeps it up to date while the page is visible.
-import { useEffect, useRef, useState } from "preact/hooks"
+import { useEffect, useMemo, useRef, useState } from "preact/hooks"
 import { RequestError, signInNeeded } from "./api.ts"
 import { whenVisible } from "./sample.ts"
 
@@ -7,6 +7,7 @@ const BEFORE_PLACEHOLDER = 300
 const RETRY_SECONDS = 5
 /** The pause after a slow request is this many times as long as the request, so that a page never keeps the database busy. */
 const PAUSE_FACTOR = 10
+const LONGEST_TRIGGER_DELAY = 30_000
 
 export interface Loaded<T> {
     /** The newest data. It stays if a later request fails. */
@@ -22,14 +23,21 @@ export interface Loaded<T> {
 }
 
 /**
+ * A value whose changes load the data again. A text is a choice of the user, and loads at once. A number is a count that can
+ * change with each sample. It waits for the last request and its pause, otherwise a slow request would never be shown.
+ */
+type Trigger = number | string
+
+/**
  * Loads data whenever `key` or `trigger` changes, and then every `seconds` seconds unless that is 0. Loads nothing if `key`
  * is null, or while a token is missing. The old data stays on the page until the data for a new `trigger` is there.
  */
-export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds = 0, trigger?: number | string): Loaded<T> {
+export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds = 0, trigger?: Trigger): Loaded<T> {
     const [state, setState] = useState<{ key: string | null; data?: T; error?: Loaded<T>["error"]; slow: boolean }>({ key: null, slow: false })
     const [round, setRound] = useState(0)
     const latest = useRef(load)
     latest.current = load
+    const pauseEnded = useRef<Promise<unknown>>(Promise.resolve())
     const signedOut = signInNeeded.value
     useEffect(() => {
         if (key === null || signedOut) return
@@ -42,7 +50,10 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
             let pause = seconds
             const began = performance.now()
             try {
-                const data = await latest.current()
+                const request = latest.current()
+                const wait = () => new Promise(end => setTimeout(end, Math.min(LONGEST_TRIGGER_DELAY, PAUSE_FACTOR * (performance.now() - began))))
+                pauseEnded.current = request.then(wait, wait)
+                const data = await request
                 if (seconds) pause = Math.max(seconds, (PAUSE_FACTOR * (performance.now() - began)) / 1000)
                 if (current) setState({ key, data, slow: false })
             } catch (error) {
@@ -69,8 +80,13 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
     const lastTrigger = useRef(trigger)
     useEffect(() => {
         // The first value is no change, because the data is as new as the value.
-        if (lastTrigger.current !== undefined && lastTrigger.current !== trigger) reload()
+        const changed = lastTrigger.current !== undefined && lastTrigger.current !== trigger
         lastTrigger.current = trigger
+        if (!changed) return
+        if (typeof trigger === "string") return reload()
+        let newest = true
+        pauseEnded.current.then(() => newest && reload())
+        return () => { newest = false }
     }, [trigger])
     return {
         ...state,
@@ -84,28 +100,29 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
     }
 }
 
-/**
- * Loads a list that the server returns in pages. `items` is the name of the list in a page. `more` loads one page more, and is
- * undefined on the last page. All loaded pages stay up to date.
- */
+export interface Paging {
+    /** Number of the page that is shown, from 0. */
+    page: number
+    /** Shows the previous page. It is undefined on the first page. */
+    previous?: () => void
+    /** Shows the next page. It is undefined on the last page. */
+    next?: () => void
+}
+
+/** Loads one page of a list, and keeps it up to date. Pages replace each other, so a long list costs no more than a short one. */
 export function useList<T extends { next: string | null }>(
-    key: string, items: NoInfer<keyof T>, load: (after?: string) => Promise<T>, seconds: number, trigger?: number | string,
-): Loaded<T> & { more?: () => void } {
-    const [pages, setPages] = useState({ key, count: 1 })
-    const count = pages.key === key ? pages.count : 1
-    const loaded = useLoaded(key, async () => {
-        let list = await load()
-        for (let page = 1; page < count && list.next; page++) {
-            const next = await load(list.next)
-            list = { ...next, [items]: [...list[items] as unknown[], ...next[items] as unknown[]] }
-        }
-        return list
-    }, seconds, trigger)
-    const more = () => {
-        setPages({ key, count: count + 1 })
+    key: string, load: (after?: string) => Promise<T>, seconds: number, trigger?: Trigger,
+): Loaded<T> & Paging {
+    // The value `next` of each earlier page. Other filters begin at the first page again.
+    const cursors = useMemo<string[]>(() => [], [key, typeof trigger === "string" && trigger])
+    const loaded = useLoaded<T & { page?: number }>(key, async () => ({ page: cursors.length, ...await load(cursors.at(-1)) }), seconds, trigger)
+    const page = loaded.data?.page ?? 0
+    const after = loaded.data?.next
+    const turn = (kept: number, ...added: string[]) => () => {
+        cursors.splice(kept, Infinity, ...added)
         loaded.reload()
     }
-    return { ...loaded, more: loaded.data?.next ? more : undefined }
+    return { ...loaded, page, previous: page ? turn(page - 1) : undefined, next: after ? turn(page, after) : undefined }
 }
 
 /** Keeps the order of a list while the pointer or the focus is in it, so that rows do not jump. New rows come last. */

@@ -5,6 +5,7 @@ import { count, eventName, groupName, visible } from "../format.ts"
 import { useList } from "../load.ts"
 import { At, Link, Show, saveFile } from "../parts/basics.tsx"
 import { FilterLine, TextField } from "../parts/filter.tsx"
+import { Pager } from "../parts/pager.tsx"
 
 const MOST_SAVED = 10_000
 
@@ -12,7 +13,7 @@ export function Audit() {
     const { queue, plan: planId, record: dlqId, actor, action } = view.value.params
     const filter: AuditFilter = { queue, planId, dlqId, actor, action }
     const filtered = Object.values(filter).some(Boolean)
-    const loaded = useList(JSON.stringify(filter), "events", (before?: string) => getEvents(filter, before), 10)
+    const loaded = useList(JSON.stringify(filter), (before?: string) => getEvents(filter, before), 10)
     return <>
         <div class="head">
             <h1>Audit log</h1>
@@ -35,7 +36,7 @@ export function Audit() {
                     <td class="first-right by">{visible(event.actors ?? event.actor)}</td>
                 </tr>)}</tbody>
             </table>}</Show>
-        {loaded.more && <p><button type="button" onClick={loaded.more}>Show older entries</button></p>}
+        <Pager of={loaded} />
     </>
 }
 

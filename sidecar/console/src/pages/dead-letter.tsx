@@ -7,7 +7,7 @@ import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
-import { LONGEST, Payload, PayloadField } from "../parts/payload.tsx"
+import { DeadLetterPayload, LONGEST, Payload, PayloadField } from "../parts/payload.tsx"
 import { PlanForm } from "../parts/plan-form.tsx"
 import { reasonsOf } from "./audit.tsx"
 
@@ -18,7 +18,7 @@ const PROTECTION: Record<string, string> = {
 
 export function DeadLetterPage() {
     const { id = "", plan, repair: repairing } = view.value.params
-    const loaded = useLoaded(id, () => getDeadLetter(id), 10)
+    const loaded = useLoaded(id, () => getDeadLetter(id, LONGEST), 10)
     return <Show loaded={loaded} page="This dead letter">{({ record, events, ancestry }) => <>
         <p class="path"><Link to={{ page: "dead-letters", params: {} }}>Dead letters</Link> / <Link
             to={{ page: "dead-letters", params: { queue: record.queue, group: record.consumerGroup } }}>{visible(record.queue)}, {groupName(record.consumerGroup)}</Link></p>
@@ -49,11 +49,11 @@ export function DeadLetterPage() {
             </section>
             <section class="details">
                 {plan ? <PlanForm selection={{ ids: [id] }} title="Replay this message" back={() => change({ plan: undefined })} />
-                    : repairing && record.data.length > LONGEST ? <p>This payload is too long for this page. Correct it in a file, and send it with <code>queen dlq repair</code>.</p>
+                    : repairing && record.payloadBytes > LONGEST ? <p>This payload is too long for this page. Correct it in a file, and send it with <code>queen dlq repair</code>.</p>
                     : repairing ? <Repair record={record} done={loaded.reload} />
                         : <>
                             <h2>Payload</h2>
-                            <Payload source={record.data} name={id} />
+                            <DeadLetterPayload of={record} />
                             {PROTECTION[record.redaction] && <p class="quiet">{PROTECTION[record.redaction]}</p>}
                             {record.headers && Object.keys(record.headers).length > 0 && <>
                                 <h3>Headers</h3>
@@ -99,7 +99,7 @@ function Ancestry({ of, current }: { of: Ancestor[]; current: string }) {
 
 /** Sends a corrected payload. If the queue needs an approval, another person approves exactly this text first. */
 function Repair({ record, done }: { record: DeadLetter; done: () => void }) {
-    const before = pretty(record.data)
+    const before = pretty(record.payloadText)
     const [text, setText] = useState(before)
     const [fields, setFields] = useState({ reason: "", remediation: "" })
     const [refused, setRefused] = useState<{ status: number; text: string } | null>(null)

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { type Params, change, view } from "../address.ts"
-import { type FailureGroup, type Filter, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
+import { DEFAULT_MAX_RECORDS, type FailureGroup, type Filter, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
 import { count, groupName, number, visible } from "../format.ts"
 import { useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -10,7 +10,8 @@ import { Confirm } from "../parts/confirm.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { PauseButton } from "../parts/group.tsx"
-import { Payload } from "../parts/payload.tsx"
+import { Pager } from "../parts/pager.tsx"
+import { DeadLetterPayload, LONGEST } from "../parts/payload.tsx"
 import { PlanForm, effectOf, orderOf } from "../parts/plan-form.tsx"
 import { LastHour } from "../parts/track.tsx"
 
@@ -39,14 +40,23 @@ export function DeadLetters() {
 
 function Failures({ filter }: { filter: Filter }) {
     const { params } = view.value
-    const loaded = useList(JSON.stringify(filter), "failures", (after?: string) => getFailures(filter, after), 30, sample.value?.totals.deadLetters)
+    const loaded = useList(JSON.stringify(filter), (after?: string) => getFailures(filter, after), 30, sample.value?.totals.deadLetters)
     const all = loaded.data?.failures ?? []
     const stable = useStableOrder(all, keyOf)
-    const chosen = all.find(failure => keyOf(failure) === params.row) ?? (all.length === 1 ? all[0] : undefined)
-    return <div class={`split ${params.row || params.plan ? "chosen" : ""}`}>
+    const isChosen = (failure: FailureGroup) => (params.row ? keyOf(failure) === params.row : loaded.data?.total === 1)
+    const listed = all.find(isChosen)
+    // The address can name a failure that is on another page of the list.
+    const elsewhere = useLoaded(params.row && loaded.data && !listed ? JSON.stringify([filter, params.row]) : null, async () => {
+        const [fingerprint, queue, group] = JSON.parse(params.row!)
+        return getFailures({ ...filter, fingerprint, queue, group })
+    }, 30, sample.value?.totals.deadLetters)
+    const chosen = listed ?? (params.row && elsewhere.fresh ? elsewhere.data?.failures.find(isChosen) : undefined)
+    // Without its failure, the form would select all dead letters of the list.
+    const planning = params.plan && (chosen || !params.row)
+    return <div class={`split ${(params.row && chosen) || planning ? "chosen" : ""}`}>
         <section>
             <Show loaded={loaded} page="Dead letters">
-                {data => <h1>{headline(filter, data.messages, ` in ${count(data.total, "failure")}`, !data.next && data.failures.every(failure => !failure.pending))}</h1>}
+                {data => <h1>{headline(filter, data.messages, ` in ${count(data.total, "failure")}`, data.failures.length === data.total && data.failures.every(failure => !failure.pending))}</h1>}
             </Show>
             <DeadLetterFilter filter={filter} />
             <Tabs />
@@ -68,11 +78,11 @@ function Failures({ filter }: { filter: Filter }) {
                         <td class="n second-right"><Since at={failure.firstAt} /></td>
                     </tr>)}</tbody>
                 </table>}
-                {loaded.more && <p><button type="button" onClick={loaded.more}>Show more failures</button></p>}
+                <Pager of={loaded} />
             </>}
         </section>
-        {loaded.data && (params.plan ? <Planning filter={filter} chosen={chosen} messages={loaded.data.messages} />
-            : chosen && <FailureDetails key={keyOf(chosen)} failure={chosen} filter={filter} reload={loaded.reload} />)}
+        {loaded.data && (planning ? <Planning filter={filter} chosen={chosen} messages={loaded.data.messages} />
+            : chosen && <FailureDetails key={keyOf(chosen)} failure={chosen} filter={filter} reload={() => { loaded.reload(); elsewhere.reload() }} />)}
     </div>
 }
 
@@ -127,9 +137,10 @@ function Tabs() {
 function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; filter: Filter; reload: () => void }) {
     const own = { ...filter, queue: failure.queue, group: failure.group, fingerprint: failure.fingerprint }
     const selection = selectionOf(own)
-    const newest = useLoaded(failure.newestId, () => getDeadLetter(failure.newestId))
-    // The order check is a dry run, which only people who may plan a replay may ask for.
-    const order = useLoaded(readOnlyReason() || !failure.pending ? null : `order of ${keyOf(failure)}`,
+    const newest = useLoaded(failure.newestId, () => getDeadLetter(failure.newestId, LONGEST))
+    // The order check is a dry run, which only people who may plan a replay may ask for. It takes seconds for a large failure.
+    const isLarge = failure.pending > DEFAULT_MAX_RECORDS
+    const order = useLoaded(readOnlyReason() || !failure.pending || isLarge ? null : `order of ${keyOf(failure)}`,
         () => tryPlan({ ...selection, reason: "order check", remediation: "order check" }))
     const record = newest.data?.record
     return <section class="details">
@@ -149,14 +160,14 @@ function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; fi
             ["Attempts", record && `${number(record.attempts)}${RETRIED.includes(failure.class) ? "" : ": this class is not retried"}`],
             ["Note", <Note failure={failure} reload={reload} />],
             ["Effect", order.data && effectOf(order.data)],
-            ["Order", order.data && orderOf(order.data)],
+            ["Order", isLarge ? "is checked when you plan the replay" : order.data && orderOf(order.data)],
             ["In a replay", failure.approved > 0 && <Link to={{ page: "replays", params: {} }}>{count(failure.approved, "message")} approved</Link>],
             ["Messages", <Link to={{ page: "dead-letters", params: { ...own, show: "messages" } }}>Show {countOf(failure, filter) === 1 ? "it" : `all ${number(countOf(failure, filter))}`}</Link>],
         ]} />
         <h3>Newest message</h3>
         <Show loaded={newest}>{data => <>
             <p><Link class="mono" to={{ page: "dead-letter", params: { id: data.record.id } }}>{visible(data.record.transactionId)}</Link></p>
-            <Payload source={data.record.data} name={data.record.id} />
+            <DeadLetterPayload of={data.record} />
         </>}</Show>
     </section>
 }
@@ -178,10 +189,11 @@ function Note({ failure, reload }: { failure: FailureGroup; reload: () => void }
     </>
 }
 
-function Planning({ filter, chosen, messages, ids }: { filter: Filter; chosen?: FailureGroup; messages: number; ids?: string[] }) {
+function Planning({ filter, chosen, messages, ids }: { filter: Filter; chosen?: FailureGroup; messages?: number; ids?: string[] }) {
     const selection = ids ? { ids } : selectionOf(chosen ? { ...filter, queue: chosen.queue, group: chosen.group, fingerprint: chosen.fingerprint } : filter)
+    const selected = ids?.length ?? messages
     const title = chosen ? `Replay ${count(chosen.pending, "message")} of ${visible(chosen.queue)}, ${groupName(chosen.group)}: ${visible(chosen.error)}`
-        : `Replay ${count(ids?.length ?? messages, "message")}`
+        : `Replay ${selected === undefined ? "the messages that match" : count(selected, "message")}`
     return <section class="details">
         <PlanForm selection={selection} title={title} back={() => change({ plan: undefined, ids: undefined })} />
     </section>
@@ -191,26 +203,26 @@ function Messages({ filter }: { filter: Filter }) {
     const { params } = view.value
     const key = JSON.stringify(filter)
     const [selected, setSelected] = useState<{ key: string; ids: string[] | "all" }>({ key, ids: [] })
-    const loaded = useList(key, "records", (after?: string) => getDeadLetters(filter, after), filter.payload ? 0 : 30, sample.value?.totals.deadLetters)
+    const loaded = useList(key, (after?: string) => getDeadLetters(filter, after), filter.payload ? 0 : 30, sample.value?.totals.deadLetters)
     // Only a dry run counts the dead letters that match a JSON path.
     const counted = useLoaded(filter.payload && isOpen(filter) && !readOnlyReason() ? `count of ${key}` : null,
         () => tryPlan({ ...selectionOf(filter), reason: "count", remediation: "count" }))
     const records = loaded.data?.records ?? []
     const stable = useStableOrder(records, record => record.id)
-    const total = loaded.data?.total ?? counted.data?.planned ?? records.length
+    const total = loaded.data?.total ?? (counted.fresh ? counted.data?.planned : loaded.next || loaded.previous ? undefined : records.length)
     const ids = selected.key === key ? selected.ids : []
     const toggle = (id: string) => setSelected({
         key, ids: ids === "all" ? [id] : ids.includes(id) ? ids.filter(other => other !== id) : [...ids, id],
     })
     return <div class={`split ${params.plan ? "chosen" : ""}`}>
         <section>
-            <Show loaded={loaded} page="Dead letters">{() => <h1>{headline(filter, total, "")}</h1>}</Show>
+            <Show loaded={loaded} page="Dead letters">{() => <h1>{total === undefined ? "Dead letters that match" : headline(filter, total, "")}</h1>}</Show>
             <DeadLetterFilter filter={filter} />
             <Tabs />
             {loaded.data && <>
-                {isOpen(filter) && total > 0 && <SelectionBar {...{ ids, total, filter }}
+                {isOpen(filter) && records.length > 0 && <SelectionBar {...{ ids, total, filter }}
                     all={() => setSelected({ key, ids: ids === "all" ? [] : "all" })} done={() => { setSelected({ key, ids: [] }); loaded.reload() }} />}
-                {records.length === 0 ? loaded.more ? <p class="empty">None of the newest dead letters matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
+                {records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
                     <thead><tr>
                         {isOpen(filter) && <th><span class="unseen">Select</span></th>}
                         <th scope="col">Message</th><th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
@@ -224,7 +236,7 @@ function Messages({ filter }: { filter: Filter }) {
                         <td class="n first-right"><At at={record.failedAt} /></td>
                     </tr>)}</tbody>
                 </table>}
-                {loaded.more && <p><button type="button" onClick={loaded.more}>Show more</button></p>}
+                <Pager of={loaded} />
             </>}
         </section>
         {params.plan && loaded.data && <Planning filter={filter} messages={total} ids={params.ids?.split(",")} />}
@@ -233,7 +245,8 @@ function Messages({ filter }: { filter: Filter }) {
 
 interface SelectionBarProps {
     ids: string[] | "all"
-    total: number
+    /** Undefined while the server has not counted the dead letters. */
+    total?: number
     filter: Filter
     all: () => void
     /** Called after the selected messages were discarded. */
@@ -245,10 +258,10 @@ function SelectionBar({ ids, total, filter, all, done }: SelectionBarProps) {
     const chosen = ids === "all" ? total : ids.length
     return <p class="actions">
         <label class="check"><input type="checkbox" data-key="a" checked={ids === "all"} onChange={all} />
-            {ids === "all" || !chosen ? `All ${number(total)} that match` : `${number(chosen)} selected`}</label>
-        {chosen > 0 && <>
+            {ids === "all" || !chosen ? `All ${total === undefined ? "" : `${number(total)} `}that match` : `${number(chosen)} selected`}</label>
+        {chosen !== 0 && <>
             <button type="button" class="primary" data-key="r" disabled={!!readOnlyReason()}
-                onClick={() => change({ plan: "1", ids: ids === "all" ? undefined : ids.join(",") })}>Plan replay of {number(chosen)}</button>
+                onClick={() => change({ plan: "1", ids: ids === "all" ? undefined : ids.join(",") })}>Plan replay of {chosen === undefined ? "all" : number(chosen)}</button>
             <DiscardButton selection={ids === "all" ? selectionOf(filter) : { ids }} done={done} />
         </>}
         {readOnlyReason() && <small>{readOnlyReason()}</small>}

@@ -8,6 +8,7 @@ import { readOnlyReason } from "../me.ts"
 import { whenVisible } from "../sample.ts"
 import { At, Link, Problem, Show } from "../parts/basics.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
+import { Pager } from "../parts/pager.tsx"
 import { LONGEST, Payload } from "../parts/payload.tsx"
 import { PushForm } from "../parts/push-form.tsx"
 import { gone } from "./message.tsx"
@@ -61,15 +62,15 @@ const Filter = ({ filter }: { filter: MessageFilter }) => <FilterLine
 </FilterLine>
 
 function List({ filter }: { filter: MessageFilter }) {
-    const loaded = useList(JSON.stringify(filter), "messages", (after?: string) => getMessages(filter, after), filter.where ? 0 : 5)
+    const loaded = useList(JSON.stringify(filter), (after?: string) => getMessages(filter, after), filter.where ? 0 : 5)
     const { messages = [], searched } = loaded.data ?? {}
     return <>
-        <Head filter={filter} title={filter.where && loaded.data ? `${count(messages.length, "message")} found` : `Newest messages${filter.queue ? ` of ${visible(filter.queue)}` : ""}`} />
+        <Head filter={filter} title={filter.where && loaded.data ? `${count(messages.length, "message")} found${loaded.previous ? " further back" : ""}` : `Newest messages${filter.queue ? ` of ${visible(filter.queue)}` : ""}`} />
         <Filter filter={filter} />
-        <Show loaded={loaded}>{() => messages.length > 0 ? <MessageTable messages={messages} filter={filter} />
-            : <p class="empty">{Object.keys(filter).length ? loaded.more ? "Nothing was found so far." : "No stored message matches this filter." : "No message is stored. Push one, or wait for your application."}</p>}</Show>
+        <Show loaded={loaded}>{() => messages.length > 0 ? <MessageTable key={loaded.page} messages={messages} filter={filter} />
+            : <p class="empty">{loaded.previous ? "This page has no further messages." : Object.keys(filter).length ? loaded.next ? "Nothing was found so far." : "No stored message matches this filter." : "No message is stored. Push one, or wait for your application."}</p>}</Show>
         {searched && <p class="quiet">Looked at {count(searched.messages, "message")}{searched.back && <> back to <At at={searched.back} /></>}.</p>}
-        {loaded.more && <p><button type="button" onClick={loaded.more}>{searched ? "Look further back" : "Show more"}</button></p>}
+        <Pager of={loaded} nextTitle={searched && "Look further back"} />
     </>
 }
 
@@ -118,7 +119,7 @@ function Unfold({ message }: { message: Message }) {
     const [open, setOpen] = useState(false)
     const loaded = useLoaded(open ? keyOf(message) : null, () => getLife(message.partitionId, message.offset))
     return <details class="unfold" onToggle={event => setOpen(event.currentTarget.open)}>
-        <summary class="mono" data-unfold>{visible(message.payloadText ?? "")}</summary>
+        <summary class="mono" data-unfold>{message.payloadBytes > LONGEST && <b>{number(Math.ceil(message.payloadBytes / 1024))} kB </b>}{visible(message.payloadText ?? "")}</summary>
         {open && <Show loaded={loaded}>{life => life.message ? <Payload source={life.message.payloadText} bytes={life.message.payloadBytes} name={keyOf(message)}
             whole={() => getPayload(message.partitionId, message.transactionId)} /> : <p>{gone(life)}</p>}</Show>}
     </details>

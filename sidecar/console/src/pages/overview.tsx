@@ -20,6 +20,7 @@ export function Overview() {
     const failed = sampleError.value
     if (!now) return failed ? <h1>The overview cannot be loaded</h1> : <Placeholder late />
     const things = now.attention.length
+    const unlisted = now.attention.reduce((rest, item) => rest - (item.kind === "dead_letters" ? item.count ?? 0 : 0), now.totals.deadLetters)
     const old = failed && Date.now() - Date.parse(now.at) > OLD_SAMPLE
     return <>
         <h1>
@@ -27,6 +28,7 @@ export function Overview() {
             {old && <small> as of <At at={now.at} /></small>}
         </h1>
         <AttentionList items={now.attention} />
+        {unlisted > 0 && <p>Smaller failures have <Link to={{ page: "dead-letters", params: {} }}>{count(unlisted, "more dead letter")}</Link>.</p>}
         {now.totals.queues === 0 ? <FirstSteps /> : <><Groups groups={now.groups} more={now.more} /><History /></>}
     </>
 }
@@ -107,8 +109,8 @@ function describe(item: Attention): { color: string; title: string; detail: Comp
 }
 
 function Groups({ groups, more }: { groups: Group[]; more: number }) {
-    const [all, setAll] = useState(false)
-    const stable = useStableOrder(all ? groups : groups.slice(0, WORST_GROUPS), entry => JSON.stringify([entry.queue, entry.group]))
+    const others = more + Math.max(0, groups.length - WORST_GROUPS)
+    const stable = useStableOrder(groups.slice(0, WORST_GROUPS), entry => JSON.stringify([entry.queue, entry.group]))
     return <section>
         <h2>How far behind</h2>
         <table class="groups" {...stable.hold}>
@@ -132,9 +134,7 @@ function Groups({ groups, more }: { groups: Group[]; more: number }) {
                 </tr>)}
             </tbody>
         </table>
-        {!all && groups.length > WORST_GROUPS
-            ? <p><button type="button" onClick={() => setAll(true)}>Show {number(groups.length - WORST_GROUPS)} more</button></p>
-            : more > 0 && <p class="quiet"><Link to={{ page: "queues", params: {} }}>{number(more)} more</Link> are less far behind.</p>}
+        {others > 0 && <p class="quiet"><Link to={{ page: "queues", params: {} }}>{number(others)} more</Link> are less far behind.</p>}
     </section>
 }
 

@@ -3,7 +3,7 @@ import { change, open, view } from "../address.ts"
 import { type QueuePage as Page, deleteQueue, getQueue } from "../api.ts"
 import { deleteCommands } from "../commands.ts"
 import { behind, count, groupName, number, retention, visible } from "../format.ts"
-import { useList, useStableOrder } from "../load.ts"
+import { type Paging, useList, useStableOrder } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
 import { At, Link, Runbook, Show } from "../parts/basics.tsx"
@@ -13,6 +13,7 @@ import { CopyAs } from "../parts/copy-as.tsx"
 import { Choice, FilterLine, TextField } from "../parts/filter.tsx"
 import { PauseButton } from "../parts/group.tsx"
 import { MoveButton } from "../parts/move-group.tsx"
+import { Pager } from "../parts/pager.tsx"
 import { OptionsForm } from "../parts/queue-options.tsx"
 import { Track, TrackScale } from "../parts/track.tsx"
 
@@ -23,7 +24,7 @@ const FIRST_BAD_BAND = 5
 export function QueuePage() {
     const { name = "", group, order, prefix, band, options } = view.value.params
     const query = { group, order, prefix, band }
-    const loaded = useList(name, "partitions", (after?: string) => getQueue(name, query, after), 5, JSON.stringify(query))
+    const loaded = useList(name, (after?: string) => getQueue(name, query, after), 5, JSON.stringify(query))
     const [deleting, setDeleting] = useState(false)
     const inPerSecond = sample.value?.groups.find(entry => entry.queue === name)?.inPerSecond
     return <>
@@ -42,7 +43,7 @@ export function QueuePage() {
             {options ? <OptionsForm queue={name} options={data.options} done={() => { change({ options: undefined }); loaded.reload() }} /> : <>
                 {data.groups.length > 0 ? <Groups page={data} reload={loaded.reload} /> : <p class="empty">No consumer group reads this queue yet.</p>}
                 <History queue={name} group={data.group ?? undefined} />
-                <Partitions page={data} more={loaded.more} />
+                <Partitions page={data} paging={loaded} />
             </>}
             {deleting && <DeleteDialog page={data} close={() => setDeleting(false)} />}
         </>}</Show>
@@ -96,7 +97,7 @@ function Bands({ page: { distribution, group }, chosen }: { page: Page; chosen?:
     </li>)}</ul>
 }
 
-function Partitions({ page, more }: { page: Page; more?: () => void }) {
+function Partitions({ page, paging }: { page: Page; paging: Paging }) {
     const { order, prefix, band } = view.value.params
     const stable = useStableOrder(page.partitions, partition => partition.partitionId)
     return <section>
@@ -120,7 +121,7 @@ function Partitions({ page, more }: { page: Page; more?: () => void }) {
                 <td class="n second">{partition.lastMessageAt && <At at={partition.lastMessageAt} />}</td>
             </tr>)}</tbody>
         </table>}
-        {more && <p><button type="button" onClick={more}>Show more partitions</button></p>}
+        <Pager of={paging} />
     </section>
 }
 

@@ -5,13 +5,14 @@ import { useList, useStableOrder } from "../load.ts"
 import { sample } from "../sample.ts"
 import { Link, Show } from "../parts/basics.tsx"
 import { FilterLine, TextField } from "../parts/filter.tsx"
+import { Pager } from "../parts/pager.tsx"
 import { Track, TrackScale } from "../parts/track.tsx"
 
 export function Queues() {
     const { prefix, namespace, task } = view.value.params
     const filter = { prefix, namespace, task }
     const filtered = prefix || namespace || task
-    const loaded = useList(JSON.stringify(filter), "queues", (after?: string) => getQueues(filter, after), 10)
+    const loaded = useList(JSON.stringify(filter), (after?: string) => getQueues(filter, after), 10)
     const stable = useStableOrder(loaded.data?.queues ?? [], queue => queue.name)
     return <>
         <Show loaded={loaded} page="Queues">{({ total }) => <h1>{total || filtered ? count(total, "queue") : "No queue yet"}</h1>}</Show>
@@ -43,7 +44,7 @@ export function Queues() {
                 </tr>
             })}</tbody>
         </table>)}
-        {loaded.more && <p><button type="button" onClick={loaded.more}>Show more queues</button></p>}
+        <Pager of={loaded} />
     </>
 }
 

@@ -10,6 +10,7 @@ import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { Pager } from "../parts/pager.tsx"
 import { Examples, effectOf, orderOf } from "../parts/plan-form.tsx"
 import { waitsForApproval } from "./replays.tsx"
 
@@ -20,7 +21,7 @@ export function Replay() {
     const { id = "" } = view.value.params
     const [busy, setBusy] = useState(true)
     const loaded = useLoaded(id, () => getPlan(id), busy ? 1 : 5)
-    const records = useList(`records of ${id}`, "records", (after?: string) => getPlanRecords(id, undefined, after), busy ? 2 : 10)
+    const records = useList(`records of ${id}`, (after?: string) => getPlanRecords(id, undefined, after), busy ? 2 : 10)
     const { state, moved, canary } = loaded.data ?? {}
     useEffect(() => {
         setBusy(state === "running" || !!canary?.stillPending)
@@ -231,6 +232,6 @@ function Records({ plan, loaded }: { plan: PlanStatus; loaded: RecordList }) {
                     : NOW[record.now ?? ""] ?? (record.error && visible(record.error))}</td>
             </tr>)}</tbody>
         </table>}</Show>
-        {loaded.more && <p><button type="button" onClick={loaded.more}>Show more</button></p>}
+        <Pager of={loaded} />
     </section>
 }

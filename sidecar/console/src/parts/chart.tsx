@@ -68,7 +68,7 @@ function Chart({ title, step, points, lines, format = number }: ChartProps) {
                 cursor: { sync: { key: "time" }, drag: { dist: SHORTEST_DRAG }, y: false, points: { size: 6 } },
                 scales: { y: { range: (_, _min, max) => [0, Math.max(max * 1.05, 1)] } },
                 axes: [{ ...axis, size: 28, grid: { show: false }, values: (_, moments, _axis, _space, increment) => moments.map(moment => momentName(moment, increment)) },
-                    { ...axis, grid, size: 56, values: (_, values) => values.map(value => format(value)) }],
+                    { ...axis, grid, size: (_, labels) => Math.max(56, ...(labels ?? []).map(label => 12 + 6 * label.length)), values: (_, values) => values.map(value => format(value)) }],
                 series: [{}, ...lines.map((_, line) => ({ stroke: () => color(`.line-${line}`), width: 1.5, points: { show: false } }))],
                 hooks: { setCursor: [({ cursor }) => setPointed(cursor.idx ?? null)], setSelect: [({ cursor, select, posToVal }) => {
                     const moment = (x: number) => new Date(posToVal(x, "x") * 1000).toISOString()

@@ -33,7 +33,7 @@ async function find(text: string): Promise<Found> {
     const [names, messages, deadLetter, plan, failures] = await Promise.all([
         findNames(text),
         findMessages(text),
-        isId ? getDeadLetter(text).catch(nothing) : null,
+        isId ? getDeadLetter(text, 0).catch(nothing) : null,
         isId ? getPlan(text).catch(nothing) : null,
         FINGERPRINT.test(text) ? getFailures({ fingerprint: text, status: "all" }).catch(nothing) : null,
     ])

@@ -1,3 +1,4 @@
+import { type DeadLetter, getDeadLetterPayload } from "../api.ts"
 import { number, visible } from "../format.ts"
 import { saveFile } from "./basics.tsx"
 import { payloadProblem, pretty } from "../json.ts"
@@ -26,6 +27,9 @@ export function Payload({ source, name, bytes = source.length, whole = async () 
         </p>}
     </>
 }
+
+export const DeadLetterPayload = ({ of: { id, payloadText, payloadBytes } }: { of: DeadLetter }) =>
+    <Payload source={payloadText} bytes={payloadBytes} name={id} whole={() => getDeadLetterPayload(id)} />
 
 /** A field for JSON that is checked while the user types. */
 export function PayloadField({ text, change, rows = 14 }: { text: string; change: (text: string) => void; rows?: number }) {

@@ -1,6 +1,6 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks"
 import { open } from "../address.ts"
-import { type PlanRequest, type PlannedReplay, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
+import { DEFAULT_MAX_RECORDS, HIGHEST_MAX_RECORDS, type PlanRequest, type PlannedReplay, type Selection, getPlans, planReplay, tryPlan } from "../api.ts"
 import { planCommands } from "../commands.ts"
 import { count, duration, number, visible } from "../format.ts"
 import { useLoaded } from "../load.ts"
@@ -31,7 +31,9 @@ export function PlanForm({ selection, title, back }: { selection: Selection; tit
     // The texts do not change the result, and the server refuses blank ones.
     const current = JSON.stringify({ ...request, reason: "dry run", remediation: "dry run" })
     const tried = useDebounced(current)
-    const { data: result, error, fresh } = useLoaded(tried, () => tryPlan(JSON.parse(tried)), 0, sample.value?.totals.deadLetters)
+    const { data: result, error, fresh, slow } = useLoaded(tried, () => tryPlan(JSON.parse(tried)), 0, sample.value?.totals.deadLetters)
+    // The button shows the number, so the user knows that the plan is this large.
+    if (result && result.planned > DEFAULT_MAX_RECORDS) request.maxRecords = HIGHEST_MAX_RECORDS
     const { data: plans = [] } = useLoaded("texts of earlier plans", getPlans)
     const earlier = (texts: string[]) => [...new Set(texts)].slice(0, 10).map(text => <option key={text} value={text} />)
     const field = (name: keyof typeof form) => ({
@@ -68,7 +70,7 @@ export function PlanForm({ selection, title, back }: { selection: Selection; tit
                 <label>To partition<input placeholder="where they were" {...field("toPartition")} /></label>
             </div>
         </details>
-        {error && <Problem text={error.text} />}
+        {error ? <Problem text={error.text} /> : slow && <p class="quiet" role="status">Counting the messages…</p>}
         {result && <PlanSummary result={result} request={request}>
             {selection.filter && (result.overtaken?.count > 0 || form.leaveOut) && <label class="check">
                 <input type="checkbox" checked={form.leaveOut} onChange={event => setForm({ ...form, leaveOut: event.currentTarget.checked })} />
@@ -102,6 +104,7 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
                 <Link to={{ page: "dead-letter", params: { id: entry.dlqId } }}>{visible(entry.transactionId)}</Link> in {visible(entry.partition)}: {number(entry.later)} newer processed
             </li>)}</ul>
         </details>}
+        {overtaken?.count === 0 && overtaken.checked < planned && <p>The order {orderOf(result)}.</p>}
         {children}
         {heldElsewhere > 0 && <p>{count(heldElsewhere, "message")} {heldElsewhere === 1 ? "is" : "are"} also in another replay. The first replay to reach a message moves it.</p>}
         {sample.length > 0 && <details>
@@ -119,8 +122,9 @@ export function effectOf({ effect }: PlannedReplay): string {
 const Effect = ({ of }: { of: PlannedReplay }) => (effectOf(of) ? <p>Effect: {effectOf(of)}</p> : null)
 
 /** Says whether a replay changes the order in which groups process the messages of a partition. */
-export const orderOf = ({ overtaken }: PlannedReplay) =>
+export const orderOf = ({ overtaken, planned }: PlannedReplay) =>
     (overtaken.count ? `${count(overtaken.count, "message")} would be processed after newer ones of the same partition` : "does not change")
+    + (overtaken.checked < planned ? ` (only the first ${number(overtaken.checked)} were checked)` : "")
 
 export const Examples = ({ of }: { of: PlannedReplay["sample"] }) =>
     <ul class="examples">{of.map(entry => <li key={entry.dlqId}>
