@@ -45,7 +45,7 @@ thread_local! {
 
 fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     let generation = list_generation();
-    // The cache is outdated if a queue was created after it was filled. Checking `list_generation` is not enough,
+    // Creating a queue makes the cached list of queues outdated. Checking `list_generation` is not enough,
     // because a commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
     let newest_qid = queue::newest(tables);
     CACHE.with_borrow(|cache| {

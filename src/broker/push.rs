@@ -98,7 +98,8 @@ pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface:
     }
     check_payload_size(item.payload)?;
     if let Err(e) = check_deadline(item.headers) {
-        // An invalid deadline is an error only if the queue has the option `deadlines`. Read the queue's options only
+        // An invalid deadline in the headers of a message is an error only if the queue has the option `deadlines`.
+        // Read the queue's options only
         // after finding an invalid deadline, because invalid deadlines are rare.
         let queue = queue::find_recent(tables, tenant, &item.queue)?;
         if queue.is_some_and(|queue| queue.options.deadlines) {

@@ -23,7 +23,7 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Number of counters that track how many sessions are waiting for the change log. A database's oid selects its
+/// Number of counters that track how many sessions wait for a commit to a queue. A database's oid selects its
 /// counter, so several databases may share one.
 const COUNTERS: usize = 64;
 /// Number of bits for a queue's key in an entry of the change log. The keys of queues come from a sequence, whose

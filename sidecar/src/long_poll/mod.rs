@@ -84,8 +84,8 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// If a pop waits at least this long before creating its consumer group, the group's start is backdated to the
-    /// pop's arrival.
+    /// If the sidecar delays the first pop of a new group this long, the group also gets the messages pushed during the
+    /// delay.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }
@@ -123,7 +123,8 @@ impl Pops {
     }
 
     /// Pops, and waits for messages until the timeout, or until `is_paused` becomes true. Retries the pop while
-    /// PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the pop times out waiting for memory.
+    /// PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the sidecar has no memory for the response
+    /// before the timeout.
     pub async fn wait(
         &self,
         request: PopRequest,

@@ -94,7 +94,8 @@ pub struct Popped {
     pub memory: Option<MemoryPermit>,
     /// Whether the group uses conflation, or `None` if PostgreSQL was not called.
     pub conflation: Option<bool>,
-    /// True if the pop found no consumer group. A group can be missing because the requested partition does not exist,
+    /// True if the pop's consumer group does not exist yet. A group can be missing because the requested partition does
+    /// not exist,
     /// or because the group's creation is not committed yet.
     pub is_unsubscribed: bool,
 }
