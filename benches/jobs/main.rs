@@ -95,11 +95,17 @@ async fn mixed(dsn: &str, seconds: u64) -> Result<()> {
     let interval = mean / (LOAD * MIXED_WORKERS as f64);
     let push = client.prepare("SELECT queen.push($1, jsonb_build_object('seconds', $2::float8))").await?;
     let (begun, mut next) = (Instant::now(), 0.0);
+    // Simulate a queue without overhead for the same jobs, because a few long jobs decide the percentiles of a run.
+    let (mut free_at, mut ideal_waits) = ([0.0_f64; MIXED_WORKERS], Vec::new());
     while next < seconds as f64 {
         next += exponential(interval);
         sleep(Duration::from_secs_f64(next).saturating_sub(begun.elapsed())).await;
         let duration = if fastrand::f64() < LONG_JOBS { exponential(LONG_JOB_SECONDS) } else { SHORT_JOB_SECONDS };
         client.query(&push, &[&queue, &Some(duration)]).await?;
+        free_at.sort_by(f64::total_cmp);
+        let start = free_at[0].max(next);
+        free_at[0] = start + duration;
+        ideal_waits.push((start - next) * 1000.0);
     }
     for _ in 0..MIXED_WORKERS {
         client.query(&push, &[&queue, &None::<f64>]).await?;
@@ -108,14 +114,19 @@ async fn mixed(dsn: &str, seconds: u64) -> Result<()> {
     for worker in workers {
         waits.extend(worker.await??);
     }
+    print_waits("queen", waits);
+    print_waits("ideal queue", ideal_waits);
+    Ok(())
+}
+
+fn print_waits(name: &str, mut waits: Vec<f64>) {
     waits.sort_by(f64::total_cmp);
     let percentile = |p: usize| waits[(waits.len() * p / 100).min(waits.len() - 1)];
     println!(
-        "{} jobs waited: mean {:.1} ms, p95 {:.1} ms, p99 {:.1} ms",
+        "{name}: {} jobs waited: mean {:.1} ms, p95 {:.1} ms, p99 {:.1} ms",
         waits.len(),
         waits.iter().sum::<f64>() / waits.len() as f64,
         percentile(95),
         percentile(99)
     );
-    Ok(())
 }
