@@ -2330,6 +2330,8 @@ CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
     LANGUAGE sql STABLE ROWS 1000
     SET search_path = pg_catalog, pg_temp
     SET jit = off
+    -- If one partition has nearly all dead letters, the planner expects this of each partition, and would read the whole table.
+    SET enable_seqscan = off
     AS $$
     WITH place AS MATERIALIZED (
         SELECT d.partition_id, d.consumer_group, c.committed
@@ -2348,7 +2350,9 @@ CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
                        OVER (PARTITION BY r.partition_id, r.consumer_group ORDER BY r.at_offset DESC
                              ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS later
           FROM place p
-          JOIN queen.dead_letter_record r ON r.partition_id = p.partition_id AND r.consumer_group = p.consumer_group
+         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
+         CROSS JOIN LATERAL (SELECT w.id, w.partition_id, w.consumer_group, w.at_offset, w.status FROM queen.dead_letter_record w
+                              WHERE w.partition_id = p.partition_id AND w.consumer_group = p.consumer_group OFFSET 0) r
          WHERE r.at_offset <= p.committed)
     SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
 $$;
