@@ -158,13 +158,14 @@ const parts = {
 
     /** Repeats each request of one real console 49 times, because 50 browsers would leave no processor to PostgreSQL. */
     async consoles() {
+        const repeat = async request => (await fetch(request.url(), { headers: request.headers() })).arrayBuffer()
         table(`page, open for ${WATCH_SECONDS} s`, "consoles", "statements", "time in PostgreSQL, ms")
         for (const path of ["", "queue?name=orders", "messages?queue=orders"]) for (const consoles of [1, 50]) {
             const { page, loaded } = await open(path)
             await loaded()
             const copies = []
             page.on("request", request => {
-                for (let copy = 1; copy < consoles; copy++) copies.push(sleep(copy * 40).then(() => call(request.url())))
+                for (let copy = 1; copy < consoles; copy++) copies.push(sleep(copy * 40).then(() => repeat(request)))
             })
             sql("SELECT pg_stat_statements_reset()")
             await sleep(WATCH_SECONDS * 1000)

@@ -26,6 +26,7 @@ pub mod maintenance;
 pub mod memory;
 pub mod metrics;
 pub mod middleware;
+pub mod recent_results;
 pub mod routes;
 pub mod samples;
 pub mod secrets;

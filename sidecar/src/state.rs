@@ -9,6 +9,7 @@ use crate::long_poll::Pops;
 use crate::maintenance::Maintenance;
 use crate::memory::Budget;
 use crate::metrics::Metrics;
+use crate::recent_results::RecentResults;
 use crate::samples::Samples;
 use std::sync::Arc;
 use std::time::Instant;
@@ -26,6 +27,7 @@ pub struct App {
     pub auth: Auth,
     pub maintenance: Maintenance,
     pub samples: Samples,
+    pub recent_results: RecentResults,
     pub live_status: LiveStatus,
     pub metrics: Arc<Metrics>,
     pub started: Instant,
@@ -52,6 +54,7 @@ impl App {
             auth: Auth::new(&config.auth)?,
             maintenance: Maintenance::new(&config.buffer_dir, database.clone()),
             samples: Samples::new(database.clone()),
+            recent_results: RecentResults::default(),
             live_status: LiveStatus::default(),
             metrics,
             database,

@@ -205,3 +205,21 @@ async fn token_sets_the_producer_of_messages_and_limits_requests_by_role() {
     assert_eq!(http.get("/health").await.status, 200, "health checks need no token");
     assert!(!http.log().contains(&WRITER[40..]), "tokens are not logged");
 }
+
+#[tokio::test]
+async fn list_is_shared_only_on_request_and_only_with_the_same_tenant_and_redaction() {
+    let http = start_with_tenants().await;
+    let count = async |tenant: &str, redacted: bool, cache_control: &str| {
+        let request = http.request(Method::GET, &format!("/api/v1/messages?queue=q&redacted={redacted}"));
+        let request = request.header("x-queen-tenant", tenant).header("cache-control", cache_control);
+        http.send(request).await.expect(200)["messages"].as_array().unwrap().len()
+    };
+    push(&http, TENANT_A, json!(1)).await;
+    assert_eq!(count(TENANT_A, false, "max-age=60").await, 1);
+    push(&http, TENANT_A, json!(2)).await;
+    assert_eq!(count(TENANT_A, false, "max-age=60").await, 1, "the result is shared");
+    assert_eq!(count(TENANT_B, false, "max-age=60").await, 0);
+    assert_eq!(count(TENANT_A, true, "max-age=60").await, 2);
+    assert_eq!(count(TENANT_A, false, "no-cache").await, 2);
+    assert_eq!(count(TENANT_A, false, "max-age=0").await, 2);
+}

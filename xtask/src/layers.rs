@@ -58,7 +58,7 @@ const RULES: [Rules; 2] = [
             &["middleware"],
             &["background_tasks", "logging"],
             &["state"],
-            &["long_poll", "batching", "maintenance", "samples", "live_status"],
+            &["long_poll", "batching", "maintenance", "samples", "recent_results", "live_status"],
             &["metrics"],
             &["database"],
             &["config"],

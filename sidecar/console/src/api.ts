@@ -366,11 +366,24 @@ export function setToken(value: string | null) {
 /** The server's error text if it has no connection to the database. Clients of Queen MQ know this text. */
 const NO_CONNECTION = "pool"
 
+let acceptedAge = 0
+
+/** Calls `load`. The requests that it starts at once accept a result that another console got in the last `seconds` seconds. */
+export function acceptingAge<T>(seconds: number, load: () => T): T {
+    acceptedAge = Math.floor(seconds)
+    try {
+        return load()
+    } finally {
+        acceptedAge = 0
+    }
+}
+
 export async function send(path: string, init: RequestInit = {}): Promise<Response> {
     const headers = new Headers(init.headers)
     // The server refuses changes by other sites. A page of another site cannot send this header.
     headers.set("X-Queen-Console", "1")
     if (token.value) headers.set("Authorization", `Bearer ${token.value}`)
+    if (acceptedAge) headers.set("Cache-Control", `max-age=${acceptedAge}`)
     const sent = token.value
     let response
     try {

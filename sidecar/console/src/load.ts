@@ -1,6 +1,6 @@
 // Loads the data of a page, and keeps it up to date while the page is visible.
 import { useEffect, useMemo, useRef, useState } from "preact/hooks"
-import { RequestError, signInNeeded } from "./api.ts"
+import { acceptingAge, RequestError, signInNeeded } from "./api.ts"
 import { whenVisible } from "./sample.ts"
 
 const BEFORE_PLACEHOLDER = 300
@@ -44,13 +44,14 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
         let current = true
         let timer = 0
         const slow = setTimeout(() => setState(old => (old.key === key ? old : { key: null, slow: true })), BEFORE_PLACEHOLDER)
-        const run = async () => {
+        // A refresh accepts any result from the pause before it, because such a result is newer than the data on the page.
+        const run = async (lastPause = 0) => {
             await whenVisible()
             if (!current) return
             let pause = seconds
             const began = performance.now()
             try {
-                const request = latest.current()
+                const request = acceptingAge(lastPause, latest.current)
                 const wait = () => new Promise(end => setTimeout(end, Math.min(LONGEST_TRIGGER_DELAY, PAUSE_FACTOR * (performance.now() - began))))
                 pauseEnded.current = request.then(wait, wait)
                 const data = await request
@@ -67,7 +68,7 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
                 }))
             }
             clearTimeout(slow)
-            if (current && pause) timer = setTimeout(run, pause * 1000)
+            if (current && pause) timer = setTimeout(() => run(pause), pause * 1000)
         }
         run()
         return () => {

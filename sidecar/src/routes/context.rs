@@ -7,12 +7,13 @@ use crate::http::ids;
 use crate::state::Shared;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::str::FromStr;
+use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum number of entries on one page of a list.
@@ -29,6 +30,8 @@ pub struct Context {
     pub app: Shared,
     pub caller: Caller,
     pub params: Params,
+    /// The age up to which the client accepts the query result of another client, or `None` if it needs a new result.
+    max_age: Option<Duration>,
 }
 
 impl FromRequestParts<Shared> for Context {
@@ -38,8 +41,15 @@ impl FromRequestParts<Shared> for Context {
         let caller = parts.extensions.get().cloned();
         let caller = caller.ok_or_else(|| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown caller"))?;
         let Query(params) = Query::try_from_uri(&parts.uri).map_err(|error| Problem::bad_request(error.to_string()))?;
-        Ok(Context { app: app.clone(), caller, params })
+        Ok(Context { app: app.clone(), caller, params, max_age: max_age(parts) })
     }
+}
+
+/// Reads `max-age` from the header `Cache-Control` of a GET request.
+fn max_age(parts: &Parts) -> Option<Duration> {
+    let directives = parts.headers.get(header::CACHE_CONTROL).filter(|_| parts.method == Method::GET)?.to_str().ok()?;
+    let seconds = directives.split(',').find_map(|directive| directive.trim().strip_prefix("max-age="))?;
+    seconds.parse().ok().map(Duration::from_secs)
 }
 
 impl Context {
@@ -90,12 +100,20 @@ impl Context {
     }
 
     pub async fn query(&self, statement: Statement, params: &[Param<'_>]) -> HandlerResult {
-        Ok(json(StatusCode::OK, self.app.database.query(self.caller.tenant, statement, params).await?))
+        Ok(json(StatusCode::OK, self.list(statement, params).await?))
+    }
+
+    /// Returns the JSON of a query for a list.
+    pub async fn list(&self, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
+        let tenant = self.caller.tenant;
+        let query = async { self.app.database.query(tenant, statement, params).await.map(Some) };
+        Ok(self.app.recent_results.get((tenant, statement, params), self.max_age, query).await?.unwrap_or_default())
     }
 
     /// Responds with the JSON object that a query returns, or with 404 if the query finds nothing.
     pub async fn find(&self, statement: Statement, params: &[Param<'_>], missing: &str) -> HandlerResult {
-        let found = self.app.database.find(self.caller.tenant, statement, params).await?;
+        let query = self.app.database.find(self.caller.tenant, statement, params);
+        let found = self.app.recent_results.get((self.caller.tenant, statement, params), self.max_age, query).await?;
         Ok(json(StatusCode::OK, found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))?))
     }
 

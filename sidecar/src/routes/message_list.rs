@@ -45,6 +45,6 @@ impl MessageList {
             &self.after,
             &payload_chars,
         ];
-        Ok(context.app.database.query(context.caller.tenant, LIST, &params).await?)
+        Ok(context.list(LIST, &params).await?)
     }
 }

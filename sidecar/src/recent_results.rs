@@ -1,0 +1,69 @@
+//! Lets clients share the result of a query, so that many consoles that refresh the same list cost as much as one.
+//!
+//! Only requests with the header `Cache-Control: max-age=SECONDS` share results. The parameters of a query include
+//! whether payloads are redacted, so a client never gets a result that it may not see.
+
+use crate::database::{Param, Statement};
+use crate::error::CallError;
+use crate::http::tenant::Tenant;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::sync::OnceCell;
+
+const MAX_RESULTS: usize = 100;
+const MAX_RESULT_BYTES: usize = 256 << 10;
+/// Time after which a result is no longer shared, even if a client would accept it.
+const MAX_AGE: Duration = Duration::from_secs(60);
+
+/// A query's tenant, statement and parameters.
+type Key = (Tenant, Statement, String);
+
+#[derive(Default)]
+pub struct RecentResults(Mutex<HashMap<Key, Arc<RecentResult>>>);
+
+struct RecentResult {
+    began: Instant,
+    /// Set when the query ends. The value is `None` if the query failed, found no row, or returned too many bytes.
+    text: OnceCell<Option<String>>,
+}
+
+impl RecentResults {
+    /// Returns the result of the same query if it began at most `max_age` ago, and otherwise runs `query`.
+    pub async fn get(
+        &self,
+        (tenant, statement, params): (Tenant, Statement, &[Param<'_>]),
+        max_age: Option<Duration>,
+        query: impl Future<Output = Result<Option<String>, CallError>>,
+    ) -> Result<Option<String>, CallError> {
+        let Some(max_age) = max_age else { return query.await };
+        let recent = self.entry((tenant, statement, format!("{params:?}")), max_age);
+        let mut query = std::pin::pin!(query);
+        let mut own = None;
+        let run = async {
+            let result = own.insert(query.as_mut().await).as_ref().ok()?;
+            result.as_ref().filter(|text| text.len() <= MAX_RESULT_BYTES).cloned()
+        };
+        match (recent.text.get_or_init(|| run).await, own) {
+            (_, Some(own)) => own,
+            (Some(shared), None) => Ok(Some(shared.clone())),
+            (None, None) => query.await,
+        }
+    }
+
+    /// Returns the entry of a query, or a new one if it is older than `max_age`. Removes the oldest entry if necessary.
+    fn entry(&self, key: Key, max_age: Duration) -> Arc<RecentResult> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, recent| recent.began.elapsed() < MAX_AGE);
+        if let Some(recent) = all.get(&key).filter(|recent| recent.began.elapsed() < max_age) {
+            return recent.clone();
+        }
+        if all.len() >= MAX_RESULTS {
+            let oldest = all.values().map(|recent| recent.began).min();
+            all.retain(|_, recent| Some(recent.began) != oldest);
+        }
+        let recent = Arc::new(RecentResult { began: Instant::now(), text: OnceCell::new() });
+        all.insert(key, recent.clone());
+        recent
+    }
+}
