@@ -158,10 +158,10 @@ impl Consumer {
         self.batch > 1 && self.gather_ms > 0
     }
 
-    /// Sleeps while another consumer of the group gathers messages, and then gathers messages itself. Gathers for half
-    /// of `gather_ms`, because a message is usually waiting already.
+    /// Sleeps while another consumer of the group gathers messages, and then gathers messages itself. Gathers for three
+    /// quarters of `gather_ms`, because a message is usually waiting already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
         waiters::sleep_while_another_gathers(qid, &self.group, end);
-        waiters::gather(qid, &self.group, i64::from(self.gather_ms + 1) / 2, end);
+        waiters::gather(qid, &self.group, i64::from(self.gather_ms - self.gather_ms / 4), end);
     }
 }

@@ -108,7 +108,7 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
 }
 
 /// Stores the group's cursor after a pop has followed the delivery hint `due` and claimed messages. Usually keeps the
-/// delivery hint `due` for the next pop. If messages remain while other partitions are waiting, moves the delivery hint
+/// delivery hint `due` for the next pop. If the partition's turn ends while others are waiting, moves the delivery hint
 /// to the current time, so that those partitions go first.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
@@ -117,7 +117,7 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     let now = clock::now().max(due.visited_until + 1);
     // Check that the delivery hint still exists, because another pop may have moved or deleted it before the cursor was
     // locked.
-    let stays = (!due.others_wait || has_claimed_all(tables, cursor))
+    let stays = (!due.others_wait || keeps_turn(tables, cursor, due))
         && now - hint.due_at < MAX_HINT_AGE
         && delivery_hint::find(tables, cursor.gid, hint.due_at, cursor.pid).is_some();
     let former = cursor.hint_at.replace(if stays { hint.due_at } else { now });
@@ -153,10 +153,21 @@ pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor)
     }
 }
 
-/// Returns whether the cursor's lease contains the partition's last message.
-fn has_claimed_all(tables: &Tables, cursor: &Cursor) -> bool {
-    let last = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset;
-    cursor.lease.as_ref().is_some_and(|lease| lease.batch_end >= last)
+/// Number of waiting messages from which an ordered partition gets turns of [`MESSAGES_PER_TURN`] messages.
+const LONG_BACKLOG: i64 = 100;
+/// Pops take this many messages of a long backlog before the next partition's turn. Moving the delivery hint after each
+/// message would nearly double the WAL of a pop and its acknowledgment.
+const MESSAGES_PER_TURN: i64 = 16;
+
+/// Returns whether a partition stays ahead of other waiting partitions after a pop has leased messages from it.
+fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
+    let Some(lease) = &cursor.lease else { return false };
+    let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
+    let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
+    // Only the first partition gets a long turn, because all other pops must skip a leased partition that stays ahead.
+    // A redelivery ends the turn, because a message that keeps failing would otherwise hold up the other partitions.
+    let has_long_turn = due.is_oldest && left >= LONG_BACKLOG && cursor.deliveries.attempts() <= 1;
+    left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
 
 /// Returns whether messages, committed or not, follow the cursor.

@@ -189,6 +189,8 @@ pub struct DueHint {
     pub in_progress: Option<InProgress>,
     /// Whether other delivery hints of the group may be due, too.
     pub others_wait: bool,
+    /// Whether this is the group's oldest delivery hint.
+    pub is_oldest: bool,
     /// The latest `due_at` that this call of [`each_due`] reads.
     pub visited_until: i64,
 }
@@ -207,6 +209,7 @@ pub fn each_due<E>(
     // The group has no delivery hint with a time before `lowest`, and no transaction can still write one.
     let mut lowest = scan.started - MAX_WRITE_DELAY;
     let mut enough = false;
+    let mut is_oldest = true;
     while !enough {
         let mut page: Vec<(Hint, Option<InProgress>)> = Vec::with_capacity(limit);
         {
@@ -235,10 +238,11 @@ pub fn each_due<E>(
         let read = page.len();
         for (n, (hint, in_progress)) in page.into_iter().enumerate() {
             let others_wait = n + 1 < read || !short;
-            if !visit(&DueHint { hint, in_progress, others_wait, visited_until: now })? {
+            if !visit(&DueHint { hint, in_progress, others_wait, is_oldest, visited_until: now })? {
                 enough = true;
                 break;
             }
+            is_oldest = false;
         }
         if short {
             break;

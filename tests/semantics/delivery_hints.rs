@@ -76,3 +76,19 @@ async fn messages_are_found_again_after_the_lease_if_the_hint_stayed() {
     assert_eq!(db.rows("CALL queen.wait('q', 'g', 0)").await, "t");
     assert_eq!(db.pop("'q', 'g', batch => 9").await.ids, "a0 b0");
 }
+
+// A turn also ends after a second, so turns can be shorter on a busy machine.
+#[tokio::test]
+async fn partitions_with_long_backlogs_take_turns_after_16_messages() {
+    let db = Db::new().await;
+    db.pop("'q', 'g'").await;
+    db.run("SELECT queen.push('q', '1', 'p' || n % 2) FROM generate_series(1, 400) n").await;
+    let mut partitions = Vec::new();
+    for _ in 0..64 {
+        let batch = db.pop("'q', 'g'").await;
+        db.run(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await;
+        partitions.push(batch.partition_id);
+    }
+    let turns: Vec<usize> = partitions.chunk_by(|a, b| a == b).map(<[_]>::len).collect();
+    assert!(turns.len() < 32 && turns.iter().all(|&pops| pops <= 16), "{turns:?}");
+}
