@@ -107,9 +107,12 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
         ("sample", String::new()),
         ("queues", String::new()),
         ("dlq_errors", "NULL".to_owned()),
-        ("dlq_record", "'0190aaaa-0000-7000-8000-00000000000f', true".to_owned()),
-        ("dlq_list", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true".to_owned()),
-        ("dlq_list_by_payload", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, '$.z'".to_owned()),
+        ("dlq_record", "'0190aaaa-0000-7000-8000-00000000000f', true, NULL".to_owned()),
+        ("dlq_list", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL".to_owned()),
+        (
+            "dlq_list_by_payload",
+            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, '$.z'".to_owned(),
+        ),
         ("dlq_failures", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50".to_owned()),
         ("dlq_stats", "NULL, NULL, NULL".to_owned()),
         ("dlq_events", "NULL, NULL, NULL, 0, 100, true, false, NULL, NULL, NULL".to_owned()),
@@ -244,7 +247,7 @@ async fn queries_return_deeply_nested_payloads_and_the_data_beside_them() {
         ),
         ("message", format!("'{partition}', 'deep', false"), "\"status\" : \"dead_letter\""),
         ("dlq", "NULL, NULL, 100, 0, false".to_owned(), "\"total\" : 1"),
-        ("dlq_record", format!("'{id}', false"), "\"ancestry\" : ["),
+        ("dlq_record", format!("'{id}', false, NULL"), "\"ancestry\" : ["),
     ] {
         let text = query_text(&session, name, &arguments).await;
         assert!(text.contains(&payload) && text.contains(beside), "{name}: {} bytes", text.len());
