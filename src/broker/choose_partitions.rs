@@ -79,6 +79,8 @@ pub struct Search<'a> {
     pub conflict: bool,
     /// Whether this pop has created the queue.
     pub has_created_queue: bool,
+    /// The queue that [`Search::any`] has read.
+    pub queue: Option<Queue>,
 }
 
 impl<'a> Search<'a> {
@@ -116,6 +118,7 @@ impl<'a> Search<'a> {
             conflating: None,
             conflict: false,
             has_created_queue: false,
+            queue: None,
         })
     }
 }
@@ -130,6 +133,11 @@ impl Search<'_> {
     /// conflation.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
+    }
+
+    /// Returns whether the pop has found or created its group.
+    pub fn has_group(&self) -> bool {
+        self.conflating.is_some()
     }
 
     fn asks_to_conflate(&self) -> bool {
@@ -220,6 +228,7 @@ impl Search<'_> {
         if group.paused {
             return Ok(());
         }
+        delivery_hints::renew_for_active_group(self.tables, &queue, group.gid);
         self.within_limit(&queue, &group, |pop| {
             match claim(pop.tables, &queue, &partition, &group, &pop.request, FoundBy::NameOrSweep)? {
                 Claim::Batch(batch) => pop.add(vec![*batch]),
@@ -256,7 +265,9 @@ impl Search<'_> {
                 queue::find_or_create(self.tables, tenant, queue_name, interface)?
             }
         };
-        self.of_queue(&queue)
+        self.of_queue(&queue)?;
+        self.queue = Some(queue);
+        Ok(())
     }
 
     fn of_queue(&mut self, queue: &Queue) -> Result<()> {

@@ -358,3 +358,15 @@ pub fn remove_of_queue(qid: i64) {
 pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }
+
+/// Gives a group's old delivery hints the current time after a pop that names its partition. Such pops use no delivery
+/// hints, so the option `groupIdleSeconds` would otherwise take the old hints for a sign that the group is idle.
+pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
+    let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
+    if idle_time > 0 {
+        let now = clock::now();
+        for hint in delivery_hint::due_since(tables, gid, now - idle_time / 10) {
+            postpone(tables, gid, &hint, clock::now());
+        }
+    }
+}

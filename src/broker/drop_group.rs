@@ -8,6 +8,7 @@ use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::cursor::{self, Cursor, LockedCursor};
+use crate::tables::delivery_hint::Hint;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::{delivery, delivery_hint, dlq_event, parallel_cursor, segment};
@@ -140,7 +141,7 @@ fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bo
     if group.registered {
         // Pops replace delivery hints that are over a second old, so a hint from before `since` shows that the group is
         // idle. A parallel partition keeps delivery hints after its messages are completed, so check its messages.
-        return delivery_hint::any_due_since(tables, group.gid, since, |pid| {
+        return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
             segment::at_or_before(tables, pid, next).is_some_and(|head| head.end >= next && head.created_at <= since)

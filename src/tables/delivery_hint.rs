@@ -13,7 +13,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, spi};
 use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 /// When other sessions first see a new delivery hint, its `due_at` is at most this many microseconds in the past.
 const MAX_WRITE_DELAY: i64 = 100_000;
@@ -252,13 +252,13 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns whether `matches` is true for the `pid` of a delivery hint that has been due since the time `since`.
-pub fn any_due_since(tables: &Tables, gid: i64, since: i64, matches: impl FnMut(i64) -> bool) -> bool {
+/// Returns the group's delivery hints that have been due since the time `since`.
+pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    let mut seen = HashSet::new();
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).filter(|&pid| seen.insert(pid)).any(matches)
+    std::iter::from_fn(|| scan.forward().map(|row| Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) }))
+        .collect()
 }
 
 /// Returns the first group at or after `gid` that may have delivery hints, so that the caller can skip groups without

@@ -344,3 +344,18 @@ async fn idle_groups_are_kept_by_default() {
     db.run("UPDATE queen.ready SET due_at = due_at - interval '10 years'; SELECT queen.maintain()").await;
     assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "1");
 }
+
+#[tokio::test]
+async fn maintenance_keeps_a_group_that_pops_an_old_backlog_by_name() {
+    for parallel in ["none", "all"] {
+        let db = Db::new().await;
+        db.configure("q", &format!(r#"{{"groupIdleSeconds": 3600, "parallel": "{parallel}"}}"#)).await;
+        db.pop("'q', 'g', subscription_mode => 'all'").await;
+        db.push("q", "a b c").await;
+        db.age("q", 7200).await;
+        db.run("UPDATE queen.ready SET due_at = due_at - interval '3 hours'").await;
+        assert_eq!(db.pop("'q', 'g', partition => 'Default', auto_ack => true").await.ids, "a");
+        db.run("SELECT queen.maintain()").await;
+        assert_eq!(db.pop("'q', 'g', batch => 5").await.ids, "b c", "parallel: {parallel}");
+    }
+}
