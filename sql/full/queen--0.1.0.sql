@@ -5253,6 +5253,7 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --         to_timestamp).
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+--        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 CREATE FUNCTION queen.seek(
     queue text,
     consumer_group text,

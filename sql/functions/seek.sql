@@ -16,6 +16,7 @@
 --         to_timestamp).
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+--        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 CREATE FUNCTION queen.seek(
     queue text,
     consumer_group text,

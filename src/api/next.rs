@@ -13,6 +13,7 @@ use crate::pg::procedure;
 use crate::pg::table::Tables;
 use crate::pg::waiters::{self, Waiter};
 use crate::settings;
+use crate::tables::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 use queen_core::options::Interface;
@@ -36,10 +37,18 @@ arguments! {
 /// some. Without the pause, the consumer could use a whole core.
 const RETRY_PAUSE_MS: i64 = 5;
 
+/// A consumer stops gathering this long before its lease ends, in microseconds, so that it can still complete the lease.
+const LEASE_END_MARGIN: i64 = 250_000;
+
+/// A queue from which a call of `next` has taken all messages, so that the next call should let new ones gather.
+struct EmptiedQueue {
+    queue: Queue,
+    lease_end: i64,
+}
+
 thread_local! {
-    /// The tenant, name and key of the queue from which this session's last `next` returned fewer messages than its
-    /// caller wanted. The next call lets messages gather in this queue, because the queue was empty.
-    static EMPTIED_QUEUE: Cell<Option<(u128, String, i64)>> = const { Cell::new(None) };
+    /// Set if this session's last `next` has emptied its queue.
+    static EMPTIED_QUEUE: Cell<Option<EmptiedQueue>> = const { Cell::new(None) };
 }
 
 /// The arguments of a call, copied, because the first commit of the procedure may free the memory of its arguments.
@@ -50,6 +59,8 @@ struct Consumer {
     batch: i32,
     lease_seconds: Option<i32>,
     gather_ms: i32,
+    /// Whether the last pop has found or created the group.
+    has_group: Cell<bool>,
 }
 
 pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
@@ -62,6 +73,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         batch: arguments::at_least_one(args.batch, "batch", 1)?,
         lease_seconds: args.lease_seconds.map(arguments::lease_seconds).transpose()?,
         gather_ms: gather_ms(args.gather_ms)?,
+        has_group: Cell::new(false),
     };
     let end = clock::now() + i64::from(arguments::not_negative(args.timeout_ms, "timeout_ms", 30_000)?) * 1000;
     let mut completed = None;
@@ -73,14 +85,17 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             Ok(())
         };
-        let mut qid = consumer.emptied_queue();
-        if let Some(qid) = qid.filter(|_| args.lease_id.is_some() && consumer.gathers()) {
+        let emptied = consumer.emptied_queue();
+        let mut qid = emptied.as_ref().map(|emptied| emptied.queue.qid);
+        if let Some(emptied) = emptied.filter(|_| args.lease_id.is_some() && consumer.gathers()) {
+            let qid = emptied.queue.qid;
             if waiters::another_gathers(qid, &consumer.group) {
                 // Complete the messages first, because this consumer may now sleep for a long time.
                 commits.with_snapshot(|| complete(&Tables::default()))?;
                 commits.commit();
                 consumer.gather_after_first_message(qid, end);
             } else {
+                let end = end.min(emptied.lease_end - LEASE_END_MARGIN);
                 waiters::gather(qid, &consumer.group, i64::from(consumer.gather_ms), end);
             }
         }
@@ -95,6 +110,12 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
                 return Ok(delivered);
             }
             commits.commit();
+            if !consumer.has_group.get() {
+                // Another transaction is creating or dropping the group. Pop again soon, because a group that does not
+                // exist skips new messages.
+                Waiter::new(&[], &consumer.group).sleep(waiters::UNREGISTERED_SLEEP_MS);
+                continue;
+            }
             if may_have_messages {
                 // Another consumer was faster, or has popped in a transaction that is still open.
                 Waiter::new(&[], &consumer.group).sleep(RETRY_PAUSE_MS);
@@ -103,9 +124,9 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             let ready = wait::until_ready(commits, consumer.tenant, queues, qid.as_slice(), &consumer.group, end)?;
             may_have_messages = !ready.is_empty();
             qid = ready.first().map(|queue| queue.qid);
-            if let Some(qid) = qid.filter(|_| consumer.gathers()) {
+            if let Some(queue) = ready.first().filter(|queue| consumer.gathers() && !queue.needs_pop_now) {
                 commits.commit();
-                consumer.gather_after_first_message(qid, end);
+                consumer.gather_after_first_message(queue.qid, end);
             }
         }
     })?;
@@ -135,22 +156,27 @@ impl Consumer {
         let start = pop::start(None, None)?;
         let mut search = Search::new(tables, &self.group, request, start, any_number_of_partitions, None)?;
         search.any(self.tenant, &self.queue, Interface::Sql)?;
+        self.has_group.set(search.has_group());
         let delivered: i64 = search.found.iter().map(|batch| batch.last - batch.first + 1).sum();
-        let Some(first) = search.found.first() else { return Ok(None) };
-        if delivered >= i64::from(self.batch) {
+        let (Some(first), Some(queue)) = (search.found.first(), search.queue) else { return Ok(None) };
+        // A short batch does not prove that the queue is empty: messages of an expired lease are delivered one by one,
+        // and a concurrency limit also shortens batches.
+        let limits = queue.options.concurrency_limits();
+        let may_be_cut_short = first.attempt > 1 || limits.group > 0 || limits.partition > 0;
+        if delivered >= i64::from(self.batch) || may_be_cut_short {
             // Wake another consumer of the group, because the queue may have more messages. While this consumer was
             // gathering messages, their commits woke no other consumer.
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
-            EMPTIED_QUEUE.set(Some((self.tenant, self.queue.clone(), first.partition.qid)));
+            let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
+            EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end: clock::now() + i64::from(seconds) * 1_000_000 }));
         }
         Ok(Some((first.lease, pop::messages_json(&search.found)?)))
     }
 
-    /// Returns the key of the consumer's queue if this session's last `next` has taken all of its messages.
-    fn emptied_queue(&self) -> Option<i64> {
-        let (tenant, name, qid) = EMPTIED_QUEUE.take()?;
-        (tenant == self.tenant && name == self.queue).then_some(qid)
+    /// Returns the consumer's queue if this session's last `next` has taken all of its messages.
+    fn emptied_queue(&self) -> Option<EmptiedQueue> {
+        EMPTIED_QUEUE.take().filter(|last| last.queue.tenant == self.tenant && last.queue.name == self.queue)
     }
 
     /// Returns whether the consumer waits for more messages before it pops.
@@ -161,7 +187,9 @@ impl Consumer {
     /// Sleeps while another consumer of the group gathers messages, and then gathers messages itself. Gathers for three
     /// quarters of `gather_ms`, because a message is usually waiting already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
-        waiters::sleep_while_another_gathers(qid, &self.group, end);
-        waiters::gather(qid, &self.group, i64::from(self.gather_ms - self.gather_ms / 4), end);
+        let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, end);
+        if !has_backlog {
+            waiters::gather(qid, &self.group, i64::from(self.gather_ms - self.gather_ms / 4), end);
+        }
     }
 }

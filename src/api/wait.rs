@@ -11,7 +11,7 @@ use crate::pg::table::Tables;
 use crate::pg::waiters::{MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
 use crate::pg::{clock, schedule, transaction};
 use crate::settings;
-use crate::tables::queue;
+use crate::tables::{queue, subscription};
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 
@@ -32,6 +32,9 @@ arguments! {
         _ready: Option<Vec<Option<&'a str>>>,
     }
 }
+
+/// Time that a committed drop gets to release its locks, in milliseconds.
+const LOCK_RELEASE_PAUSE_MS: i64 = 5;
 
 pub fn wait(call: &Call, args: WaitArguments<'_>) -> Result<Datum> {
     call.require_commits("queen.wait", "Call queen.wait as a statement of its own, outside a transaction block.")?;
@@ -88,21 +91,34 @@ pub(super) fn until_ready(
     let mut registered = known_qids.to_vec();
     let mut waiter = Waiter::new(&registered, group);
     let mut woken_by_commit = false;
+    let mut last_check: Vec<WatchedQueue> = Vec::new();
     loop {
         if next_timer <= clock::now() {
             next_timer = fire_timers(commits, tenant);
         }
+        let needs_pop_now = waiter.was_woken_by_consumer();
         waiter.arm();
         let existing = commits.with_snapshot(|| find_next(tenant, queues, group, end))?;
         let now = clock::now();
-        let is_ready = |queue: &&WatchedQueue| queue.at.is_some_and(|at| at <= now);
-        let ready: Vec<WatchedQueue> = existing.iter().filter(is_ready).cloned().collect();
-        if !ready.is_empty() && !woken_by_commit {
+        let with_messages = existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now));
+        let mut ready: Vec<_> = with_messages.map(|queue| WatchedQueue { needs_pop_now, ..queue.clone() }).collect();
+        // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. Otherwise the
+        // group would subscribe only after the next push, and skip that message.
+        for before in last_check.iter().filter(|before| before.has_group) {
+            let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
+            if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {
+                // The drop wakes consumers just before it releases its locks, which the pop needs.
+                Waiter::new(&[], group).sleep(LOCK_RELEASE_PAUSE_MS);
+                ready.push(WatchedQueue { needs_pop_now: true, ..before.clone() });
+            }
+        }
+        if !ready.is_empty() && !woken_by_commit && !last_check.is_empty() {
             waiter.wake_another();
         }
         if !ready.is_empty() || now >= end {
             return Ok(ready);
         }
+        last_check.clone_from(&existing);
         // If a queue was created since the last check, new messages in it do not wake this backend yet, so create a
         // new `Waiter`.
         let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
@@ -145,6 +161,9 @@ pub(super) struct WatchedQueue {
     /// The time from which the group may find a message in the queue, or `None` if queen knows no such time within the
     /// next [`MAX_SLEEP_MS`].
     at: Option<i64>,
+    has_group: bool,
+    /// Whether the consumer should pop without gathering: the queue has a backlog, or the group must subscribe again.
+    pub needs_pop_now: bool,
 }
 
 /// Returns, for each queue that exists, when the consumer group may find a message in this queue.
@@ -154,8 +173,13 @@ fn find_next(tenant: u128, queues: &[String], group: &str, end: i64) -> Result<V
     let mut existing = Vec::new();
     for name in queues {
         if let Some(queue) = queue::find(&tables, tenant, name)? {
-            let at = next_delivery::of_waiting_group(&tables, &queue, group, upto);
-            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at });
+            let found = subscription::find(&tables, queue.qid, group).filter(|group| group.registered);
+            let at = match &found {
+                Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, upto),
+                None => next_delivery::of_new_waiting_group(&tables, &queue, group),
+            };
+            let has_group = found.is_some();
+            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, has_group, needs_pop_now: false });
         }
     }
     Ok(existing)

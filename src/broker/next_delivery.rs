@@ -7,7 +7,7 @@ use crate::pg::clock;
 use crate::pg::index_scan::{InProgress, Visibility};
 use crate::pg::table::Tables;
 use crate::tables::delivery::AtWork;
-use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::parallel_cursor::{self, is_parallel};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
@@ -32,15 +32,17 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     }
 }
 
-/// Returns the time at which `queen.wait` should stop waiting for a group's messages, or `None` if that time is after
-/// `upto`. Unlike [`of_group`], returns `None` if the group does not exist and the queue has no messages.
-pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &str, upto: i64) -> NextDelivery {
-    match subscription::find(tables, queue.qid, group).filter(|group| group.registered) {
-        Some(group) if group.paused => None,
-        Some(group) => skip_in_use(tables, queue, &group, delivery_hint::earliest(tables, group.gid, upto), upto),
-        None if subscription::is_being_added(tables, queue.qid, group) => None,
-        None => queue_has_messages(tables, queue).then(clock::now),
+/// Returns the time at which `queen.wait` ends for a registered group, or `None` if that time is after `upto`.
+pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, upto: i64) -> NextDelivery {
+    if group.paused {
+        return None;
     }
+    skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), upto)
+}
+
+/// Returns the time at which `queen.wait` ends for a group that is not registered yet: now if the queue has messages.
+pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
+    (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
 }
 
 /// Returns the time at which a pop from this partition may find messages. Makes the same checks as
@@ -100,6 +102,9 @@ fn of_existing_group(
     redeliveries: Redeliveries,
 ) -> Result<NextDelivery> {
     if let Some(received) = ReceivedMessages::of_cursor(tables, group.gid, partition.pid) {
+        if parallel_cursor::is_being_moved(group.gid) {
+            return Ok(Some(now + IN_USE_RECHECK));
+        }
         let rest = after(tables, queue, partition, received.upto, now)?;
         if rest.is_some_and(|time| time <= now) {
             return Ok(rest);
@@ -108,9 +113,12 @@ fn of_existing_group(
             MAY_ROLL_BACK => now + RECHECK,
             _ => now,
         });
+        let due = delivery::due(tables, group.gid, partition.pid, now, 1);
         let again = match redeliveries {
-            Redeliveries::Due if !delivery::due(tables, group.gid, partition.pid, now, 0).more => None,
-            _ => delivery::earliest(tables, group.gid, partition.pid),
+            _ if !due.deliveries.is_empty() => Some(now),
+            _ if due.more => Some(now + IN_USE_RECHECK),
+            Redeliveries::Due => None,
+            Redeliveries::All => delivery::earliest(tables, group.gid, partition.pid),
         };
         return Ok(rest.into_iter().chain(rolled_back).chain(again).min());
     }
@@ -150,6 +158,9 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
 /// Polling is necessary because a rollback wakes no consumers.
 const RECHECK: i64 = 1_000_000;
+/// Interval at which a waiting consumer checks a parallel partition while another transaction seeks in it, or changes
+/// messages that are due for redelivery, in microseconds.
+const IN_USE_RECHECK: i64 = 50_000;
 
 /// Corrects the next delivery time `next` if it is due, but other consumers hold all the messages. A due delivery hint
 /// does not prove that messages are available, because the hint stays while they are being processed.

@@ -226,6 +226,12 @@ impl Waiter {
         }
     }
 
+    /// Returns whether another consumer, which may have left messages, has woken this one since the last `arm`.
+    pub fn was_woken_by_consumer(&self) -> bool {
+        let flags = shared().filter(|_| self.is_registered).map_or(0, |s| entries(s)[my_slot()].consumers.load(SeqCst));
+        flags & WOKEN_BY_CONSUMER != 0
+    }
+
     /// Sleeps for `ms` milliseconds, while commits wake no other consumer of the group.
     fn gather(self, ms: i64) {
         self.set_flags(GATHERS);
@@ -276,13 +282,18 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 }
 
 /// Sleeps until no other consumer of the group is in [`gather`], but not past the time `end`. If two consumers gathered
-/// at the same time, each pop would get only half of the messages.
-pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) {
+/// at the same time, each pop would get only half of the messages. Returns `true` at once if another consumer
+/// reports that it has left messages in the queue.
+pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {
         waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - super::clock::now() + 999) / 1000));
+        if waiter.was_woken_by_consumer() {
+            return true;
+        }
         waiter.arm();
     }
+    false
 }
 
 /// Wakes one consumer of the group that waits for the queue.

@@ -2,7 +2,7 @@
 //! partition (see [`queen_core::parallel::Received`]). If a cursor has several rows, the one with the highest `seq` is
 //! current, even if it is uncommitted.
 
-use crate::pg::advisory_lock::{Creation, lock};
+use crate::pg::advisory_lock::{Creation, lock, share, unlock_shared};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
@@ -193,6 +193,15 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     while let Some(other) = in_progress(tables, gid, pid) {
         other.wait();
     }
+}
+
+/// Returns whether another transaction has called [`lock_alone`], so that the group's pops skip parallel partitions.
+pub fn is_being_moved(gid: i64) -> bool {
+    let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
+    if is_free {
+        unlock_shared(Creation::MoveParallelCursor(gid));
+    }
+    !is_free
 }
 
 fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {

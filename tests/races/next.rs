@@ -181,3 +181,46 @@ async fn only_one_consumer_gathers_and_the_other_completes_its_messages_and_come
         assert!(attempt < 5, "{first:?}, {second:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_next_subscribes_again_after_its_group_or_queue_was_dropped() {
+    for drop in ["drop_consumer_group('g', 'jobs')", "drop_queue('jobs')"] {
+        let s = sessions(2).await;
+        let waiting = s[1].start(&format!("CALL queen.next('jobs', 'g', timeout_ms => {LONG_TIMEOUT})"));
+        wait_until_asleep(&s[0], s[1].pid).await;
+        s[0].run(&format!("SELECT queen.{drop}")).await;
+        s[0].wait_for("SELECT count(*) = 1 FROM queen.subscription").await;
+        s[0].run(&push(&[1])).await;
+        assert_eq!(Delivered::new(waiting.result().await).payloads, [1], "{drop}");
+    }
+}
+
+// On a busy machine, the lease can expire for other reasons, so the test has several attempts.
+#[tokio::test(flavor = "multi_thread")]
+async fn next_stops_gathering_before_its_lease_ends() {
+    for attempt in 1.. {
+        let s = sessions(1).await;
+        s[0].run(&push(&[1])).await;
+        let lease = next(&s[0], "batch => 5, lease_seconds => 1").await.lease.expect("a lease");
+        s[0].run(&format!("{}; SELECT pg_sleep(0.01)", push(&[2]))).await;
+        if next(&s[0], &format!("lease_id => '{lease}', batch => 5, gather_ms => 999")).await.completed == Some(1) {
+            return;
+        }
+        assert!(attempt < 5, "the lease has expired during the call");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_does_not_gather_after_a_limit_has_shortened_its_batch() {
+    let (calls, gather_ms) = (30, 900);
+    let s = sessions(1).await;
+    s[0].run(r#"SELECT queen.configure('jobs', '{"parallel": "all", "concurrency": 1}')"#).await;
+    s[0].run(&push(&vec![1; calls + 1])).await;
+    let mut lease = next(&s[0], "batch => 5").await.lease;
+    let begun = std::time::Instant::now();
+    for _ in 0..calls {
+        let done = lease.expect("a lease");
+        lease = next(&s[0], &format!("lease_id => '{done}', batch => 5, gather_ms => {gather_ms}")).await.lease;
+    }
+    assert!(begun.elapsed().as_millis() < calls as u128 * gather_ms);
+}

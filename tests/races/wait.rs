@@ -343,3 +343,22 @@ async fn failure_with_a_delay_wakes_a_waiter_of_a_parallel_partition() {
     s[0].run("SELECT queen.push('q', '{}')").await;
     waiting.result().await;
 }
+
+// If `wait` returned true, the consumer would pop in vain and wait again, thousands of times a second.
+#[tokio::test(flavor = "multi_thread")]
+async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_an_expired_lease() {
+    let s = sessions(2).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    s[0].append("q", "Default", &["a"]).await;
+    let lease = s[0].pop("'q', 'g', lease_seconds => 3").await[0].lease.clone().expect("a lease");
+    s[0].run(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await;
+    assert_eq!(s[1].one(&call(Duration::from_millis(3300))).await, "f");
+    s[0].run("COMMIT").await;
+
+    s[0].append("q", "other", &["b", "c"]).await;
+    assert_eq!(s[0].pop("'q', 'g', auto_ack => true").await.len(), 1);
+    s[0].run("BEGIN; SELECT queen.seek('q', 'g', partition => 'Default', to_timestamp => 'infinity')").await;
+    assert_eq!(s[1].one(&call(Duration::ZERO)).await, "f");
+    s[0].run("ROLLBACK").await;
+    assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");
+}
