@@ -138,3 +138,7 @@ followAddress()
 render(<App />, document.body)
 findMe()
 startSampling()
+
+// Make the icon's address absolute, because browsers load the icon again after the page has changed its own address.
+const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]")
+if (icon) icon.href = new URL(icon.href.slice(icon.href.lastIndexOf("/") + 1), import.meta.url).href

@@ -76,7 +76,7 @@ function describe(item: Attention): { color: string; title: string; detail: Comp
             color: "dead",
             // The server writes # for each number, because the numbers differ between the messages.
             title: `${count(item.count ?? 0, "dead letter")} of ${queue}, ${group}: ${text.replaceAll("#", "…")}`,
-            detail: <>For {since}{item.perMinute ? `, ${number(item.perMinute)} more a minute` : ""}.{item.owner && ` Owner ${visible(item.owner)}.`}</>,
+            detail: <>For {since}{item.perMinute ? `, ${number(Math.round(item.perMinute * 10))} in the last 10 minutes` : ""}.{item.owner && ` Owner ${visible(item.owner)}.`}</>,
             action: <Link class="button" to={{ page: "dead-letters", params: { queue: item.queue, group: item.group, fingerprint: item.fingerprint } }}>Look</Link>,
         }
         case "paused": return {
