@@ -47,6 +47,7 @@ build() {
         ./configure -q --prefix=/postgresql --enable-cassert --without-readline --without-zlib CFLAGS=-O1 &&
         make -s -C src/backend generated-headers || return
     for part in src/{backend,backend/snowball,backend/utils/mb/conversion_procs,timezone,interfaces/libpq,pl/plpgsql/src} \
+        src/backend/replication/libpqwalreceiver \
         src/bin/{initdb,pg_basebackup,pg_config,pg_ctl,pg_dump,psql} contrib/{amcheck,pageinspect,test_decoding}; do
         make -s -j"$(nproc)" -C "$part" install DESTDIR="$1" rpath="-Wl,-rpath,'\$\$ORIGIN/../lib'" || return
     done
