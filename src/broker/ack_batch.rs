@@ -27,10 +27,11 @@ struct LeaseAcks<'a> {
 }
 
 /// Applies requests, each of which has the name of a consumer group and acknowledgments. Returns the results of each
-/// request. `name_request` can add the index of the failed request to an error.
+/// request. If a request fails, calls `name_request` with the request's index and the error, so that the error can name
+/// the request.
 ///
 /// To prevent deadlocks, first locks the cursors of all ordered partitions, and then the acknowledged messages of all
-/// parallel partitions, both in the order of group name and partition key.
+/// parallel partitions. Both kinds of locks are sorted by group name and by the partition's `pid`.
 pub fn settle_all(
     tables: &Tables,
     tenant: u128,
@@ -68,8 +69,8 @@ pub fn settle_all(
         cursors.push((reached, parts));
     }
     for (reached, mut parts) in cursors {
-        // Transactions lock the messages of a parallel partition in the order of their lease ids. An acknowledgment
-        // without a lease id can be for a message of any lease, so then all messages are locked in one step.
+        // Transactions lock the messages of a parallel partition in the order of their lease ids. If an acknowledgment
+        // has no lease id, its message can belong to any lease, so lock all messages in one step.
         let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
         if by_lease {
             parts.sort_by_key(|part| part.lease);
@@ -93,8 +94,8 @@ pub fn settle_all(
     Ok(results)
 }
 
-/// Locks the messages of all `parts` in a parallel partition. Does nothing for a single part, because applying it locks
-/// its messages in the right order.
+/// Locks the messages of a parallel partition that are acknowledged in `parts`. Does nothing if `parts` has only one
+/// element, because [`settle::acks_of_reached`] then locks the messages in the right order.
 fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
     let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
     let (partition, _, group) = &**found;
@@ -113,7 +114,7 @@ fn ack_of(item: &AckItem) -> Ack<'_> {
     }
 }
 
-/// Returns the `pid`, partition id and lease id of an acknowledgment, or an error text if the acknowledgment is
+/// Returns an acknowledgment's partition (numeric key and UUID) and lease id, or an error text if the acknowledgment is
 /// invalid.
 fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(i64, u128, Option<u128>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;

@@ -109,8 +109,8 @@ enum OtherQueues {
 
 impl<'o> Target<'o> {
     /// Finds or creates a queue and the partitions that its pushes name. `order` contains the indexes in `pushes` of
-    /// this queue's messages. With [`OtherQueues::Some`], also protects the queue from being dropped. Recreating a
-    /// dropped queue could deadlock once [`append`] has locked partitions of other queues.
+    /// this queue's messages. If the append also writes to other queues, protects this queue from being dropped.
+    /// Recreating a dropped queue could deadlock once [`append`] has locked partitions of other queues.
     fn find(tables: &Tables, pushes: &[Push<'_>], order: &'o [usize], others: OtherQueues) -> Result<Target<'o>> {
         for _ in 0..ATTEMPTS {
             let first = &pushes[order[0]];
@@ -160,8 +160,8 @@ fn append_to_queue(
         let mut held = partition::try_lock_for_append(tables, &partition);
         if held == Lock::Busy {
             held = match pushes {
-                // Another session has locked this partition. Try a shared append if this transaction is committing and
-                // pushes only one message.
+                // Another session has locked this partition. If this transaction is committing and pushes only one
+                // message, ask the lock's holder to store the message.
                 [only] if phase == TransactionPhase::Committing && sealer.is_none() => {
                     match share_append(tables, &partition, only) {
                         SharedAppend::Stored(pushed) => {
@@ -233,8 +233,8 @@ enum SharedAppend {
     NotStored(Lock),
 }
 
-/// Tries to let another session store this message in a shared append (see [`append_offers`]). Locks the partition if
-/// no other session stores the message.
+/// Tries to have this message stored by the session that holds the partition's lock (see [`append_offers`]). Locks the
+/// partition if no other session stores the message.
 fn share_append(tables: &Tables, partition: &Partition, push: &Push<'_>) -> SharedAppend {
     let plain =
         push.transaction_id.is_none() && push.trace_id.is_none() && push.headers.is_none() && push.producer.is_none();
@@ -271,8 +271,8 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     /// Appends the messages of `pushes` whose indexes are in `of_partition`, except duplicates. May also append
-    /// messages of other sessions, in a shared append (see [`append_offers`]). Returns `None` if all messages are
-    /// duplicates.
+    /// messages for sessions that wait for the same partition (see [`append_offers`]). Returns `None` if all messages
+    /// are duplicates.
     fn append(&self, of_partition: &[usize], results: &mut [Option<Pushed>]) -> Result<Option<Appended>> {
         let before = segment::tail(self.tables, self.partition.pid, Visibility::CommittedNow);
         let created_at = clock::now().max(before.written_at.map_or(i64::MIN, |at| at + 1));
@@ -372,12 +372,11 @@ impl Writer<'_> {
                 by_broker: push.by_broker,
             });
         }
-        // Clients cannot cancel their pushes during a shared append, so start one only if no other partition remains to
-        // be locked.
+        // Take over the pushes of waiting sessions only if this transaction needs no further partition lock, because a
+        // push cannot be cancelled once it is taken over.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Lock all tables before the shared append starts, because the other sessions cannot cancel their pushes
-            // once it has started.
+            // Lock all tables first, so that the waiting sessions can still cancel their pushes if a lock blocks.
             tables.open_all();
             append_offers::take(partition.pid)
         } else {

@@ -55,7 +55,7 @@ impl Source<'_> {
     }
 }
 
-/// The key by which [`newest_first`] sorts messages: time, `pid` and offset.
+/// The key by which [`newest_first`] sorts messages: time, partition and offset.
 #[derive(Clone, Copy)]
 pub struct Place {
     pub created_at: i64,

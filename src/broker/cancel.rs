@@ -27,7 +27,7 @@ pub enum CancelResult {
     Running,
     /// A transaction that is still open has popped the message, so [`cancel`] has changed nothing.
     InOpenTransaction,
-    /// The group has settled the message.
+    /// The group has already finished with the message.
     Done,
     Unknown,
 }
@@ -43,11 +43,11 @@ impl CancelResult {
     }
 }
 
-/// Settles a message for a consumer group, whether or not a consumer is processing it. If the message is still
-/// scheduled, deletes its timer.
+/// Cancels a message for a consumer group, even if a consumer is processing it. If the message is still scheduled,
+/// deletes its timer.
 ///
 /// # Errors
-/// Returns `InvalidArgument` for an ordered partition, because its messages can only be settled in order.
+/// Returns `InvalidArgument` for an ordered partition, because a group must finish its messages in order.
 pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     let mut result = CancelResult::Unknown;
     if timer::delete_message(tenant, queue, message_id, 0) {
@@ -124,8 +124,8 @@ fn settle(
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // `read` returns `None` if the partition has just become parallel, and another transaction still locks the
-        // group's old cursor.
+        // The group's progress is unknown if another transaction still locks the group's cursor from before the
+        // partition became parallel.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
             return Ok(CancelResult::InOpenTransaction);
         };

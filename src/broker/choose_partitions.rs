@@ -22,23 +22,24 @@ use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subs
 use queen_core::options::{Interface, Parallel};
 use std::collections::HashMap;
 
-/// Number of partitions that a sweep reads per query.
+/// Number of partitions per query when a pop checks all partitions of a queue.
 const SWEEP_PAGE: usize = 256;
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
 const MAX_COUNTED_PARTITIONS: usize = 1000;
 
 /// The outcome of following a delivery hint to a partition.
 enum Handled {
-    /// The pop has leased the partition or postponed its delivery hint. The pop deletes any further delivery hint for
-    /// this partition, because one is enough.
+    /// The pop has leased the partition, or has postponed the next attempt to read it. The pop deletes any further
+    /// delivery hint that points to this partition, because one is enough.
     HasHint,
     /// The pop has delivered messages without leasing the whole partition. The pop keeps any further delivery hint for
     /// this partition, because that hint may be for later messages.
     Delivered,
 }
 
-/// Subscribes a consumer group to a queue, beginning with the oldest message. The argument `group` has the form
-/// `<qid> <group name>`. Does nothing if the queue does not exist, or if another transaction is subscribing the group.
+/// Subscribes a consumer group to a queue, beginning with the oldest message. The argument `group` is the queue's
+/// numeric key, a space, and the group's name. Does nothing if the queue does not exist, or if another transaction is
+/// subscribing the group.
 pub fn subscribe(group: &str) {
     let tables = Tables::default();
     let Some((qid, name)) = group.split_once(' ') else { return };
@@ -70,10 +71,10 @@ pub struct Search<'a> {
     start: Start,
     /// Number of partitions from which the pop may still claim messages.
     partitions: usize,
-    /// Whether the client asks for conflation.
+    /// Whether the client asks to get only the newest message of each partition.
     conflation: Option<bool>,
     pub found: Vec<Batch>,
-    /// Whether the group uses conflation, or `None` if the pop has not found the group yet.
+    /// Whether the group gets only each partition's newest message, or `None` until the pop has found the group.
     pub conflating: Option<bool>,
     /// Whether the client's argument `conflation` contradicts the group's setting.
     pub conflict: bool,
@@ -129,8 +130,8 @@ impl Search<'_> {
         request.messages <= 0 || request.bytes == 0 || request.is_full.get() || self.partitions == 0
     }
 
-    /// Returns whether the group uses conflation. If the group does not exist yet, returns whether the client asks for
-    /// conflation.
+    /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet, the
+    /// client's argument `conflation` decides.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
@@ -161,8 +162,8 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The concurrency limit applies only to parallel partitions, and a group with conflation treats all partitions
-        // as ordered.
+        // The concurrency limit applies only to parallel partitions. A group with the setting `conflation` reads no
+        // partition in parallel.
         if limit == 0 || group.conflation {
             return pop(self);
         }
@@ -242,7 +243,7 @@ impl Search<'_> {
     /// Creates the group if the client has named a partition that does not exist yet. If only a later pop created the
     /// group, the group would miss the messages pushed in between.
     fn subscribe_before_creation(&self, queue: &Queue) {
-        // Create the group now only for `Start::New`, because no other start position depends on the time of the pop.
+        // Only a group that starts with new messages must be created now, because its start depends on the pop's time.
         if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
             return;
         }
@@ -254,8 +255,8 @@ impl Search<'_> {
     }
 
     /// Pops from any partition of a queue. Creates the queue and the group if they do not exist. If another transaction
-    /// is creating the queue or the group, returns no messages instead of waiting for a possibly long time. The
-    /// creating transaction wakes waiting pops when it commits.
+    /// is creating the queue or the group, returns no messages instead of waiting for a possibly long time. A
+    /// transaction that creates a queue or group wakes waiting pops when it commits.
     pub fn any(&mut self, tenant: u128, queue_name: &str, interface: Interface) -> Result<()> {
         let queue = match queue::find(self.tables, tenant, queue_name)? {
             Some(queue) => queue,
@@ -292,8 +293,8 @@ impl Search<'_> {
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
             hints += 1;
-            // Skip partitions in which the group has reached its concurrency limit. [`claim`] also checks the
-            // concurrency limit, but needs a query for each partition, which is slower.
+            // Skip partitions in which the group has reached its concurrency limit. Leaving the concurrency check to
+            // [`claim`] would cost a query for each partition.
             if limit > 0 && hints > 1 {
                 let at_work = at_work.get_or_insert_with(|| delivery::at_work(tables, group.gid));
                 if at_work.free(limit, Some(hint.pid)) <= 0 {
@@ -309,8 +310,7 @@ impl Search<'_> {
                     }
                 }
                 None => match handled.get(&hint.pid) {
-                    // Delete this extra delivery hint, because the pop has already leased the partition or postponed
-                    // its first hint.
+                    // The pop has already handled this partition, so delete this second hint for it.
                     Some(Handled::HasHint) => delivery_hints::remove_followed(tables, hint),
                     Some(Handled::Delivered) => {}
                     None => {
@@ -343,9 +343,9 @@ impl Search<'_> {
     }
 
     /// Claims messages of the partition that a delivery hint names. Returns `None` if the pop has neither claimed
-    /// messages nor postponed the delivery hint. After a result of `None`, the pop may read the same partition again
-    /// through another delivery hint. `skipped` counts the leased partitions that the pop has skipped without
-    /// postponing their delivery hints.
+    /// messages nor postponed the partition's next check. After a result of `None`, the pop may read the same partition
+    /// again through another delivery hint. `skipped` counts the partitions that the pop has passed over because they
+    /// were leased (see [`delivery_hints::if_leased`]).
     fn follow_hint(
         &mut self,
         queue: &Queue,
@@ -401,8 +401,8 @@ impl Search<'_> {
         }
     }
 
-    /// Checks the partitions whose `pid` is above `after` one by one, and claims messages until the pop has enough. If
-    /// the pop is full before the sweep ends, leaves the remaining partitions to the next pop.
+    /// Checks the queue's partitions one by one, starting after the partition `after`, and claims their messages. Once
+    /// the pop has enough messages, leaves the remaining partitions to the next pop.
     fn sweep(&mut self, queue: &Queue, group: &Subscription, hint: &Hint, mut after: i64) -> Result<()> {
         if !delivery_hints::take_sweep(self.tables, hint) {
             return Ok(());
@@ -457,8 +457,8 @@ impl Search<'_> {
         segment::tail(self.tables, partition.pid, Visibility::IncludingUncommitted).offset > committed
     }
 
-    /// Sweeps partitions that another transaction is already sweeping with [`Search::sweep`]. Writes no delivery hints
-    /// for unclaimed messages, because the sweep that started first writes them.
+    /// Checks the queue's partitions one by one while another transaction is doing the same in [`Search::sweep`]. The
+    /// transaction that started first writes the delivery hints for messages that remain unclaimed.
     fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
@@ -474,8 +474,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the consumer group of this pop. Creates and registers the group if necessary. Returns `None` while
-    /// another transaction is creating or registering the group.
+    /// Returns the consumer group of this pop. If necessary, creates the group, and registers it for pops that name no
+    /// partition. Returns `None` while another transaction is creating or registering the group.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -529,7 +529,7 @@ impl Search<'_> {
         subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered)
     }
 
-    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the `pid`
+    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the key
     /// and last offset of each partition whose last message is dated in the future. Messages are dated in the future
     /// after the clock was set back, so the group must skip them by offset instead of by time.
     fn skipped(&self, queue: &Queue, partitions: &[Partition]) -> Vec<(i64, i64)> {
@@ -583,8 +583,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the error for a pop that asks for both conflation and `auto_ack`. With both conflation and `auto_ack`, a
-/// failing consumer would lose the newest message, which has replaced all older ones.
+/// Returns the error for a pop that sets both `conflation` and `auto_ack`. With `conflation` and `auto_ack`, a failing
+/// consumer would lose the newest message after the pop has skipped all older ones.
 fn conflation_and_auto_ack() -> Error {
     error(ErrorKind::InvalidArgument, "conflation cannot be combined with auto_ack")
 }

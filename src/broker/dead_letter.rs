@@ -176,8 +176,8 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // If the message is itself the copy of a dead letter, do not push another copy to the queue `deadLetterTo`. Check
-    // `by_broker` too, because a producer's transaction id can also begin with `COPY_PREFIX`.
+    // If the message is itself the copy of a dead letter, do not push another copy to the queue `deadLetterTo`. The
+    // prefix alone does not prove that the message is a copy, because a producer can choose any transaction id.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }

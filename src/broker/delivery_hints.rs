@@ -1,21 +1,22 @@
 //! The only module that writes and deletes **delivery hints**: rows that tell a pop in which partition, and from when
 //! on, a consumer group may find messages.
 //!
-//! **Invariant:** if a partition has messages for a registered group, the group has a delivery hint that covers the
-//! partition. Without a delivery hint, only pops that name the partition find its messages. An unnecessary delivery
-//! hint only costs a pop one lookup. When in doubt, code must write or keep a delivery hint.
+//! **Invariant:** if a partition has messages for a group that can pop from any partition (a **registered** group), a
+//! delivery hint leads the group to these messages. Without a delivery hint, only pops that name the partition find its
+//! messages. An unnecessary delivery hint only costs a pop one lookup. When in doubt, code must write or keep a
+//! delivery hint.
 //!
 //! - An append writes a delivery hint only if the group had caught up in the partition, because otherwise a hint
 //!   already exists.
-//! - If a cursor has a lease or a retry pause, a delivery hint is due no later than the end of that lease or pause.
-//! - A cursor without a lease or retry pause has a delivery hint whenever messages follow it, even uncommitted ones.
+//! - While a partition is leased or waits for a retry, the group has a hint that is due when that ends, or earlier.
+//! - Without a lease or retry pause, the group has a hint whenever it has unread messages, even uncommitted ones.
 //! - A pop that leases messages usually keeps the delivery hint that it followed, and stores the hint's time in the
 //!   cursor (`hint_at`). A transaction must lock a cursor before it postpones or deletes that cursor's delivery hint.
-//! - A **sweep hint** is a delivery hint for all partitions of the queue above a given `pid`.
+//! - A **sweep hint** makes pops check the queue's partitions one by one, starting after a given partition.
 //!
 //! An append and an acknowledgment of the partition's last message may run at the same time, without waiting for each
-//! other. Appends and acknowledgments both write first, and then read each other's rows, including uncommitted ones. So
-//! when an append races with an acknowledgment, at least one of them sees that a delivery hint is needed.
+//! other. Appends and acknowledgments both write first, and then read each other's rows, including uncommitted ones.
+//! When an append races with an acknowledgment, at least one of them therefore sees that a delivery hint is needed.
 
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -37,8 +38,8 @@ const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 /// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. An old delivery hint slows pops
 /// down, because they scan all hints after it, including deleted ones that VACUUM cannot remove yet.
 const MAX_HINT_AGE: i64 = 1_000_000;
-/// Maximum number of leased partitions that a pop skips without postponing their delivery hints. Beyond this limit, a
-/// pop postpones the delivery hint of each leased partition until the lease ends.
+/// Maximum number of leased partitions that a pop skips without postponing their delivery hints. After skipping this
+/// many, a pop postpones the hint of each further leased partition until the lease ends.
 pub const MAX_SKIPPED: usize = 8;
 
 /// Returns the earliest time at which the messages of a segment can be delivered. `created_at` is the time at which the
@@ -107,13 +108,13 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
     }
 }
 
-/// Stores the group's cursor after a pop has followed the delivery hint `due` and claimed messages. Usually keeps the
-/// delivery hint `due` for the next pop. If the partition's turn ends while others are waiting, moves the delivery hint
-/// to the current time, so that those partitions go first.
+/// Stores the group's cursor after a pop has claimed messages from the partition that the hint `due` points to. Usually
+/// keeps the delivery hint `due` for the next pop. If it is the turn of other waiting partitions, gives the hint the
+/// current time, so that pops read them first.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
-    // A new delivery hint must be later than `visited_until` even if the clock was set back, or this pop would read the
-    // hint again.
+    // Date a new hint after all hints that this pop reads, even if the clock was set back, or the pop would read the
+    // new hint, too.
     let now = clock::now().max(due.visited_until + 1);
     // Check that the delivery hint still exists, because another pop may have moved or deleted it before the cursor was
     // locked.
@@ -134,10 +135,10 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     }
 }
 
-/// Updates a cursor's delivery hint after the caller has changed the cursor. Deletes the delivery hint for the end of
-/// the previous lease or pause (`former_end`). Keeps the delivery hint at `cursor.hint_at` until the group has caught
-/// up or must pause after a failure. If there is no delivery hint with the time `cursor.hint_at`, writes a new one if
-/// the group needs it.
+/// Updates a cursor's delivery hint after the caller has changed the cursor. Deletes the hint for the time
+/// `former_end`, at which the previous lease or retry pause would have ended. Keeps the delivery hint at
+/// `cursor.hint_at` until the group has caught up or must pause after a failure. If there is no delivery hint with the
+/// time `cursor.hint_at`, writes a new one if the group needs it.
 pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
     let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
         return move_to(tables, former_end, cursor, cursor.hinted_at());
@@ -153,19 +154,19 @@ pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor)
     }
 }
 
-/// Number of waiting messages from which an ordered partition gets turns of [`MESSAGES_PER_TURN`] messages.
+/// Minimum backlog, in messages, at which pops stay with an ordered partition for [`MESSAGES_PER_TURN`] messages.
 const LONG_BACKLOG: i64 = 100;
-/// Pops take this many messages of a long backlog before the next partition's turn. Moving the delivery hint after each
-/// message would nearly double the WAL of a pop and its acknowledgment.
+/// Number of messages that pops take from a long backlog before they move on to the next partition. Moving the delivery
+/// hint after each message would nearly double the WAL of a pop and its acknowledgment.
 const MESSAGES_PER_TURN: i64 = 16;
 
-/// Returns whether a partition stays ahead of other waiting partitions after a pop has leased messages from it.
+/// Returns whether a partition keeps its place among the waiting partitions after a pop has leased its messages.
 fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     let Some(lease) = &cursor.lease else { return false };
     let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
     let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
-    // Only the first partition gets a long turn, because all other pops must skip a leased partition that stays ahead.
-    // A redelivery ends the turn, because a message that keeps failing would otherwise hold up the other partitions.
+    // Pops stay only with the longest-waiting partition, because all other pops must skip it while it is leased. After
+    // a redelivery, pops move on, so that a message that keeps failing does not hold up the other partitions.
     let has_long_turn = due.is_oldest && left >= LONG_BACKLOG && cursor.deliveries.attempts() <= 1;
     left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
@@ -205,8 +206,8 @@ pub enum IfLeased {
     MoveHint,
 }
 
-/// Chooses between skipping and postponing a delivery hint, in case its partition turns out to be leased. `skipped` is
-/// the number of leased partitions that the pop has already skipped.
+/// Decides whether a pop skips or postpones a delivery hint if it finds the hint's partition leased. `skipped` is the
+/// number of leased partitions that the pop has already skipped.
 pub fn if_leased(hint: &Hint, skipped: usize) -> IfLeased {
     let is_old = clock::now() - hint.due_at > MAX_HINT_AGE;
     if skipped < MAX_SKIPPED && !is_old { IfLeased::Skip } else { IfLeased::MoveHint }
@@ -251,18 +252,17 @@ pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition in which a sweep has left messages, for example because the cursor was
-/// locked.
+/// Makes pops return to a partition in which messages were left, for example because the cursor was locked.
 pub fn add_for_busy_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition in which a sweep has found only uncommitted messages.
+/// Makes pops return to a partition whose only new messages were uncommitted.
 pub fn add_for_open_append(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for a partition in which a sweep has found messages that can be delivered only at `time`.
+/// Makes pops return to a partition at `time`, when its messages can be delivered.
 pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
@@ -279,8 +279,8 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     }
 }
 
-/// Writes delivery hints for all of the group's deliveries in a parallel partition. The group may have no delivery
-/// hints yet, because pops that name a partition do not need them.
+/// Writes hints for redelivering the messages of a parallel partition that the group has received but not finished. The
+/// group may have no delivery hints yet, because pops that name a partition do not need them.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);
@@ -304,37 +304,37 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
-/// Deletes the delivery hint that requests a sweep, because the caller is starting that sweep. If the caller does not
-/// check all partitions, it must call [`continue_sweep`], so that the next pop checks the rest. Returns `false` if
-/// another transaction has already taken over the sweep.
+/// Deletes the hint that asks for a check of all partitions, because the caller is starting that check. If the caller
+/// does not check all partitions, it must call [`continue_sweep`], so that the next pop checks the rest. Returns
+/// `false` if another transaction is already checking the partitions.
 pub fn take_sweep(tables: &Tables, sweep: &Hint) -> bool {
     delivery_hint::delete(tables, sweep)
 }
 
-/// Makes the group's next pop continue the sweep with the partitions whose `pid` is above `after`.
+/// Makes the group's next pop check the remaining partitions, starting after the partition `after`.
 pub fn continue_sweep(tables: &Tables, gid: i64, after: i64) {
     delivery_hint::insert_sweep(tables, gid, after);
 }
 
-/// Requests a sweep for a newly registered group, so that the group finds the existing messages.
+/// Makes a group check all partitions for existing messages once it can pop without naming a partition.
 pub fn sweep_for_new_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Requests a sweep for a group that was resumed. Pausing or resuming replaces the group's row, so a concurrent append
-/// may have missed the group and written no delivery hint.
+/// Makes a resumed group check all partitions. Pausing or resuming replaces the group's row, so a concurrent append may
+/// have missed the group and written no delivery hint.
 pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Requests a sweep after a group's start position was moved back, because the older messages may have no delivery
-/// hints.
+/// Makes a group check all partitions after its start position was moved back, because the older messages may have no
+/// delivery hints.
 pub fn sweep_for_new_start(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Requests a sweep for each group after the queue's delay was shortened, because the existing delivery hints are now
-/// due too late.
+/// Makes each group check all partitions after the queue's delay was shortened, because the existing delivery hints are
+/// now due too late.
 pub fn sweep_for_shorter_delay(tables: &Tables, qid: i64) {
     for group in subscription::of_queue(tables, qid).iter().filter(|group| group.registered) {
         delivery_hint::insert_sweep(tables, group.gid, 0);
@@ -345,7 +345,7 @@ pub fn remove_of_group(gid: i64) {
     delivery_hint::delete_of_group(gid);
 }
 
-/// Requests a sweep for a group that starts over after its cursors and delivery hints were deleted.
+/// Makes a group check all partitions when it starts over after its cursors and delivery hints were deleted.
 pub fn sweep_for_restarted_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
@@ -359,8 +359,8 @@ pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }
 
-/// Gives a group's old delivery hints the current time after a pop that names its partition. Such pops use no delivery
-/// hints, so the option `groupIdleSeconds` would otherwise take the old hints for a sign that the group is idle.
+/// Gives a group's old delivery hints the current time, so that the option `groupIdleSeconds` does not drop the group
+/// as idle. Pops that name a partition call this function, because they use no hints and would let them grow old.
 pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
     let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
     if idle_time > 0 {

@@ -105,7 +105,7 @@ fn count(
     Ok(depth)
 }
 
-/// Calls `visit` with each partition of a queue, in order of `pid`.
+/// Calls `visit` with each partition of a queue, in the order of their numeric keys.
 pub(super) fn each_partition(
     tables: &Tables,
     queue: &Queue,

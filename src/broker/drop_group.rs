@@ -94,8 +94,8 @@ fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     }
 }
 
-/// Deletes the cursors and deliveries of these consumer groups in parallel partitions, and returns the number of
-/// cursors. To avoid deadlocks, locks them in the order of group name and partition key.
+/// Deletes these consumer groups' cursors and `delivery` rows in parallel partitions, and returns the number of
+/// cursors. To avoid deadlocks, locks the cursors sorted by group name and by the partition's `pid`.
 pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut cursors = Vec::new();
     for group in groups {
@@ -140,7 +140,7 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
         // Pops replace delivery hints that are over a second old, so a hint from before `since` shows that the group is
-        // idle. A parallel partition keeps delivery hints after its messages are completed, so check its messages.
+        // idle. In a parallel partition, an old hint can outlive its messages, so check the messages themselves.
         return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
@@ -164,8 +164,8 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 
 /// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
 /// Writes the time to the column `not_before`, because the next pop or acknowledgment of the group clears this column.
-/// Only unregistered groups need this function, because a registered group's oldest delivery hint already shows the
-/// waiting time.
+/// Only groups that always pop by partition name need this function: for other groups, the oldest delivery hint shows
+/// the waiting time.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
@@ -183,7 +183,7 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
 /// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
     let has_popped_in_parallel = |pid| {
-        // The cursor of a parallel partition stores no time, so an unregistered group always counts as active there.
+        // A parallel partition's cursor stores no time, so a group that pops only by partition name counts as active.
         !group.registered
             || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
                 received.unsettled.iter().any(|delivery| delivery.due_at > since)

@@ -145,7 +145,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
             }
         }
     }
-    // To avoid deadlocks, lock the cursors of all leases in the order of group names, then of `pid`.
+    // To avoid deadlocks, lock the cursors of all leases sorted by group name, then by the partition's `pid`.
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {
@@ -160,7 +160,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
         }
         renewed[n].push(Renewed { pid, first: cursor.committed + 1, last, expires_at: end });
     }
-    // To avoid deadlocks with acknowledgments, lock deliveries only after all cursors.
+    // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after all cursors.
     let end = clock::now() + i64::from(seconds) * 1_000_000;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
         let of_parallel = settle::parallel::renew_lease(tables, tenant, lease, end)?;

@@ -99,8 +99,8 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     true
 }
 
-/// Deletes old messages of the queue, in the partitions whose `pid` is above `after`. Stops at the time `until`, and
-/// returns the `pid` of the last finished partition. Returns `None` if the queue has no more partitions to handle.
+/// Deletes old messages of the queue, starting after the partition `after`. Stops at the time `until`, and returns the
+/// last finished partition. Returns `None` if the queue has no more partitions to handle.
 fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };

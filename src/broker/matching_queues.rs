@@ -31,7 +31,7 @@ struct Cache {
     /// The value of [`list_generation`] just before the cached queues were read. If [`list_generation`] has changed,
     /// the cached queues are outdated.
     generation: u64,
-    /// The highest `qid` of any tenant at the time when the cache was filled.
+    /// The key of the newest queue of any tenant at the time when the cache was filled.
     newest_qid: i64,
     entries: HashMap<Key, Members>,
 }
@@ -45,8 +45,8 @@ thread_local! {
 
 fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     let generation = list_generation();
-    // Creating a queue makes the cached list of queues outdated. Checking `list_generation` is not enough,
-    // because a commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
+    // Creating a queue makes the cached list of queues outdated. Look for a new queue in the table itself, because a
+    // commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
     let newest_qid = queue::newest(tables);
     CACHE.with_borrow(|cache| {
         let current = cache.generation == generation && cache.newest_qid == newest_qid;
@@ -54,7 +54,7 @@ fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     })
 }
 
-/// Stores a cache entry, unless the cache was invalidated after `generation` was read.
+/// Stores a cache entry, unless the cache was invalidated while the entry's queues were being read.
 fn store(generation: u64, newest_qid: i64, key: Key, members: &Members) {
     if list_generation() != generation {
         return;

@@ -85,8 +85,8 @@ pub enum UniqueUntil {
     Started,
 }
 
-/// Whether the appending transaction is running, preparing or committing. Only a committing transaction performs shared
-/// appends, because the sessions that it serves must wait until it ends.
+/// Whether the appending transaction is running, preparing or committing. Only a committing transaction also stores the
+/// messages of other sessions, because they must wait until it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TransactionPhase {
     /// The transaction is running, and may continue for a long time.

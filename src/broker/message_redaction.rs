@@ -12,7 +12,7 @@ pub struct Redacted {
     pub headers: Option<String>,
 }
 
-/// Redacts a message as its queue's options `deadLetterPayload` and `redactionAllow` say. Returns `None` if dead letters
+/// Redacts a message as the queue options `deadLetterPayload` and `redactionAllow` say. Returns `None` if dead letters
 /// of the queue are not redacted. `payload` is an empty text if the payload could not be decrypted.
 pub fn redacted(queue: &Queue, payload: &str, headers: Option<&str>) -> Option<Redacted> {
     if queue.options.dead_letter_payload == DeadLetterPayload::Keep {

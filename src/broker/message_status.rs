@@ -42,7 +42,7 @@ pub struct PartitionProgress<'t> {
     completed: i64,
     /// For each lease: the offset before its first message, and the offset of its last message.
     leased: Vec<(i64, i64)>,
-    /// The inclusive ranges of unsettled offsets in a parallel partition, which may lie before `completed`.
+    /// The inclusive offset ranges of unfinished messages in a parallel partition, which may lie before `completed`.
     unsettled: Vec<(i64, i64)>,
 }
 

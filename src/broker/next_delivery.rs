@@ -32,7 +32,7 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     }
 }
 
-/// Returns the time at which `queen.wait` ends for a registered group, or `None` if that time is after `upto`.
+/// Returns the end time of `queen.wait` for a group that can pop from any partition, or `None` if it is after `upto`.
 pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, upto: i64) -> NextDelivery {
     if group.paused {
         return None;
@@ -40,7 +40,8 @@ pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, up
     skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), upto)
 }
 
-/// Returns the time at which `queen.wait` ends for a group that is not registered yet: now if the queue has messages.
+/// Returns the end time of `queen.wait` for a group that is new, or has only popped by partition name. The wait ends
+/// now if the queue has messages.
 pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
 }
@@ -77,7 +78,7 @@ impl Limits {
     }
 
     /// If the group has reached its concurrency limit in the partition `pid`, returns the time at which a pop should
-    /// try again. If `pid` is `None`, checks the concurrency limit for the whole queue.
+    /// try again. Without a partition, checks the concurrency limit for the whole queue.
     fn end(&self, pid: Option<i64>) -> NextDelivery {
         let Self(limits, at_work) = self;
         let limit = if pid.is_some() { limits.partition } else { limits.group };
@@ -85,7 +86,7 @@ impl Limits {
     }
 }
 
-/// The redeliveries in a parallel partition that [`of_existing_group`] must find.
+/// Selects whether [`of_existing_group`] also looks for future redeliveries in a parallel partition.
 #[derive(Clone, Copy)]
 enum Redeliveries {
     All,
@@ -158,12 +159,12 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
 /// Polling is necessary because a rollback wakes no consumers.
 const RECHECK: i64 = 1_000_000;
-/// Interval at which a waiting consumer checks a parallel partition while another transaction seeks in it, or changes
-/// messages that are due for redelivery, in microseconds.
+/// Interval at which a waiting consumer checks a busy parallel partition, in microseconds. A partition is busy while
+/// another transaction seeks in it, or changes messages that are due for redelivery.
 const IN_USE_RECHECK: i64 = 50_000;
 
-/// Corrects the next delivery time `next` if it is due, but other consumers hold all the messages. A due delivery hint
-/// does not prove that messages are available, because the hint stays while they are being processed.
+/// Postpones the time of the next pop (`next`) if other consumers hold all messages that seem to be available now. A
+/// due delivery hint does not prove that messages are available, because the hint stays while they are being processed.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {
@@ -175,7 +176,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     }
     let mut earliest: Option<i64> = None;
     let mut leased = 0;
-    // Check each parallel partition once. It can have thousands of delivery hints, for the ends of completed leases.
+    // Check each parallel partition once. Completed leases can leave thousands of delivery hints for one partition.
     let mut checked_parallel = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
@@ -193,7 +194,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             // Another transaction is inserting this delivery hint, and its commit wakes waiting consumers if messages
             // become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // Another transaction is sweeping the queue, but pops can still claim messages during its sweep.
+            // Another transaction is checking all partitions of the queue, but pops can claim messages meanwhile.
             None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
@@ -207,12 +208,12 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
                 }
                 Some(next)
             }
-            // Another transaction has popped from the partition, or is moving the group's cursor, and may be rolled back.
+            // Another transaction has popped from the partition, or is moving the group's cursor, and may roll back.
             None if due.in_progress.is_some() || cursor::is_being_changed(tables, group.gid, hint.pid) => {
                 Some(now + RECHECK)
             }
-            // After `MAX_SKIPPED` leased partitions, tell the client to pop, because a pop postpones the delivery hints
-            // of further leased partitions.
+            // Check at most `MAX_SKIPPED` leased partitions, and then tell the client to pop. A pop hides any further
+            // leased partitions from this check until their leases end.
             None if leased == MAX_SKIPPED => Some(now),
             None => {
                 leased += 1;
@@ -230,8 +231,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     if earliest.is_some_and(|earliest| earliest <= now) {
         return earliest;
     }
-    // Read future delivery hints after the due ones, so that a hint that another pop postpones in between is not
-    // missed.
+    // Read the future delivery hints last, because another pop may be moving a due hint into the future.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
 }

@@ -12,8 +12,8 @@ use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
-/// Maximum number of cursors that [`PartitionList`] reads to find the partitions of an unregistered group. If the group
-/// has more cursors, the list reads all partitions of the queue instead.
+/// Maximum number of cursors that [`PartitionList`] reads to find the partitions that a group has popped by name.
+/// Beyond this number of cursors, the list reads all partitions of the queue instead.
 const MAX_CURSORS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,8 +124,8 @@ impl<'t> PartitionList<'t> {
         }
     }
 
-    /// Returns the partitions that an unregistered group reads and whose names are greater than `after`. Returns `None`
-    /// if the group is registered, or has more than [`MAX_CURSORS`] cursors.
+    /// Returns the partitions that the group has popped by name, limited to names greater than `after`. Returns `None`
+    /// if the group can pop from any partition, or has more than [`MAX_CURSORS`] cursors.
     fn popped_by_name(&self, after: &str) -> Option<Vec<Partition>> {
         let [group] = self.groups.as_slice() else { return None };
         if !self.is_of_group || group.registered {

@@ -79,8 +79,8 @@ pub struct GroupProgress {
 }
 
 impl GroupProgress {
-    /// Reads the progress of a group in a partition. Returns `None` if the group is unregistered and has never popped
-    /// from this partition.
+    /// Reads the progress of a group in a partition. Returns `None` if the group pops only by partition name, and has
+    /// never popped from this partition.
     pub fn read(
         tables: &Tables,
         queue: &Queue,
@@ -167,8 +167,8 @@ impl ReceivedMessages {
         Some(received)
     }
 
-    /// Reads the received messages like [`Self::read`], but without the deliveries, of which there can be millions. So
-    /// `unsettled` has only the messages of pops that are uncommitted or rolled back.
+    /// Reads the received messages like [`Self::read`], but skips the table `delivery`, which can have millions of
+    /// rows. The field `unsettled` then has only the messages of pops that are uncommitted or rolled back.
     pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
@@ -201,7 +201,7 @@ impl SlowestGroup {
         }
     }
 
-    /// Returns the progress of the slowest group. If no group reads the partition, treats all messages as unsettled.
+    /// Returns the progress of the slowest group. If no group reads the partition, treats all messages as pending.
     pub fn progress(self, stored: &StoredRange) -> GroupProgress {
         self.0.map_or_else(
             || GroupProgress {

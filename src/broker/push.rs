@@ -30,8 +30,8 @@ pub struct Deferred {
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
-        // A message without a transaction id needs no duplicate check, so use the faster `find_recent`. `find_recent`
-        // may miss a queue created in the last second, but the append looks the queue up again.
+        // A message without a transaction id needs no duplicate check, so a cached lookup of the queue is enough. The
+        // cache may miss a queue created in the last second, but the append looks the queue up again.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
     if let Some(queue) = queue {

@@ -104,8 +104,8 @@ pub fn end_expired_plans(tenant: Option<u128>) {
     }
 }
 
-/// Replays the next batch of a replay plan, or checks the result of its canary. Returns the number of attempted
-/// replays.
+/// Replays the next batch of a replay plan, or checks how its first trial messages (the canary) have fared. Returns the
+/// number of attempted replays.
 fn run_batch(mut plan: Plan) -> i32 {
     let now = clock::now();
     let actor = plan.started_by.clone().unwrap_or_default();

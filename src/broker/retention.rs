@@ -36,9 +36,9 @@ pub enum EmptyPartition {
     Drop,
 }
 
-/// Deletes old messages according to the queue's retention options, in the partitions whose `pid` is above `after`.
-/// Stops at the time `until` (in microseconds since 2000-01-01 UTC), and returns the `pid` of the last finished
-/// partition. Returns `None` if the queue has no more partitions to handle.
+/// Deletes old messages according to the queue's retention options, starting after the partition `after`. Stops at the
+/// time `until` (in microseconds since 2000-01-01 UTC), and returns the last finished partition. Returns `None` if the
+/// queue has no more partitions to handle.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -95,7 +95,7 @@ fn passed_by_all(
             of_parallel.or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed));
         let passed = match settled {
             Some(settled) => settled,
-            // Ignore an unregistered group that has never popped from this partition.
+            // Ignore a group that pops only by partition name, and has never popped from this partition.
             None if !group.registered => continue,
             None => start_of(tables, group, partition)?,
         };

@@ -27,8 +27,8 @@ pub enum Target {
 
 /// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In each
 /// partition in which the group is moved, ends the group's leases, and resets the delivery counts and failure counts of
-/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors (its positions
-/// in the partitions) in the order of partition keys, those of ordered partitions first.
+/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors first in ordered
+/// partitions and then in parallel ones, each sorted by the partition's `pid`.
 ///
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
@@ -152,7 +152,7 @@ fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRan
 fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
     let mut parallel = Vec::new();
     for &pid in pids {
-        // Lock the cursor first, because a pop that has locked it may be making the partition parallel for the group.
+        // Lock the cursor first, because a concurrent pop may be switching the group to parallel delivery here.
         let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
         if parallel_cursor::newest(tables, group.gid, pid).is_some() {
             if let LockedCursor::Missing = locked {

@@ -72,8 +72,8 @@ pub fn acks(
     acks_of_reached(tables, reach(tables, tenant, partition_id, group)?, lease, acks)
 }
 
-/// Applies acknowledgments like [`acks`]. This transaction must not have changed the cursor since [`reach`] returned
-/// `reached`.
+/// Applies acknowledgments like [`acks`]. This transaction must not have changed the group's cursor since it called
+/// [`reach`].
 pub fn acks_of_reached(
     tables: &Tables,
     reached: Reached,
@@ -141,7 +141,7 @@ pub fn refused(why: &'static str) -> AckResult {
 #[derive(Clone)]
 pub enum Reached {
     Held(Box<Held>),
-    /// The partition is parallel, so acknowledgments lock deliveries instead of the group's cursor.
+    /// The partition is parallel, so acknowledgments lock rows of the table `delivery` instead of the group's cursor.
     Parallel(Box<(Partition, Queue, Subscription)>),
     Refused(&'static str),
 }
@@ -314,8 +314,8 @@ impl Consumer<'_> {
                 }
                 let found = find_message::find(self.tables, self.partition.pid, ack.transaction_id)?;
                 // Without a lease, the group may acknowledge any message after its cursor. With a lease, the group may
-                // not acknowledge messages beyond the leased ones. With conflation, the group may also acknowledge the
-                // older messages that it has skipped.
+                // not acknowledge messages beyond the leased ones. A group that gets only the newest message may also
+                // acknowledge the older ones that it has skipped.
                 let free = if cursor.lease.is_none() { i64::MAX } else { after };
                 let above = found.iter().map(|f| f.offset).find(|&o| o > cursor.committed && o <= free);
                 let below = found.iter().map(|f| f.offset).find(|&o| o <= cursor.committed);
@@ -442,8 +442,8 @@ pub fn in_span(tables: &Tables, cursor: &Cursor, group: &Subscription, transacti
         && find_message::find(tables, cursor.pid, transaction_id)?.iter().any(|f| superseded.contains(&f.offset)))
 }
 
-/// Returns the offset just before the first message that was delivered under the cursor's lease. With conflation, a
-/// lease also covers older messages that were not delivered.
+/// Returns the offset just before the first message that was delivered under the cursor's lease. If the group gets only
+/// the newest message, a lease also covers the skipped older ones.
 fn delivered_after(cursor: &Cursor, group: &Subscription) -> i64 {
     match &cursor.lease {
         Some(lease) if group.conflation => cursor.committed.max(lease.batch_end - 1),

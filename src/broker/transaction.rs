@@ -141,8 +141,8 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
 }
 
 /// Finds the lease for an acknowledgment without a lease id. Prefers the group's current lease on the partition, if
-/// `required_leases` contains it. If `required_leases` is empty, uses the current lease only to complete a message.
-/// Falls back to the lease in `required_leases` if that list names exactly one distinct lease.
+/// `required_leases` contains it. If the request lists no leases, uses the current lease only if the acknowledgment
+/// reports success. As a last resort, uses the request's lease if the request lists exactly one distinct lease.
 fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();

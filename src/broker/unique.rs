@@ -62,7 +62,7 @@ pub fn original(
         }
         let is_settled = !all.is_empty() && all.iter().all(|&one| one == Progress::Settled);
         if is_settled && caller != Caller::Push {
-            // Remove the settled message from the table `transaction_id`, so that lookups stay fast when an id is
+            // Remove the finished message from the table `transaction_id`, so that lookups stay fast when an id is
             // reused often.
             transaction_id::delete(tables, partition.pid, transaction_hash(wanted), message.offset);
         }
@@ -73,9 +73,9 @@ pub fn original(
     Ok(None)
 }
 
-/// Returns the state of the message at `offset` for this group. Returns `None` if the group is unregistered and has not
-/// read this partition, because it may never do so. If `hold` is true, the group gets no more messages of the partition
-/// until this transaction ends.
+/// Returns the state of the message at `offset` for this group. Returns `None` if the group pops only by partition name
+/// and has not read this partition, because it may never do so. If `hold` is true, the group gets no more messages of
+/// the partition until this transaction ends.
 fn progress(
     tables: &Tables,
     queue: &Queue,

@@ -64,8 +64,8 @@ impl ClaimRequest {
         }
     }
 
-    /// Returns the id of the pop's lease. If the pop has no lease id yet, creates one that contains the keys `gid` and
-    /// `pid`.
+    /// Returns the id of the pop's lease. If the pop has no lease id yet, creates one that encodes the group and the
+    /// partition.
     fn lease(&self, gid: i64, pid: i64, now: i64) -> u128 {
         let id = self.lease_id.get().unwrap_or_else(|| lease_id(clock::to_unix(now), gid, pid));
         self.lease_id.set(Some(id));
@@ -91,8 +91,8 @@ pub struct Batch {
     pub attempt: i32,
     /// How often the first message of the batch has failed. Only the first message of a batch can have failed before.
     pub failures: i32,
-    /// How often consumers have handed back the batch's first message without reporting a failure. Always 0 in an
-    /// ordered partition.
+    /// How often consumers have handed back the batch's first message without reporting a failure. The count is always
+    /// 0 in an ordered partition.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
     /// Uncompressed size of the segments that contain the claimed messages, in bytes.
@@ -120,7 +120,7 @@ pub enum FoundBy<'a> {
     /// A delivery hint has led the pop to the partition. If the pop claims no messages, the caller of [`claim`] decides
     /// what happens to the delivery hint.
     Hint(&'a DueHint, IfLeased),
-    /// The client has named the partition, or a sweep has found it.
+    /// The client has named the partition, or the pop is checking all partitions of the queue.
     NameOrSweep,
 }
 
@@ -168,8 +168,8 @@ pub fn claim(
 }
 
 /// Moves the cursor of a group past the messages that retention has deleted. Call this function before deleting the
-/// partition's delivery hint. A concurrent append that sees the old cursor assumes that a delivery hint exists, so pops
-/// would miss its messages. Returns whether the cursor was written.
+/// partition's delivery hint. If the group still seemed to be behind, a concurrent append would write no new hint, and
+/// pops would miss its messages. Returns whether the cursor was written.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
     // If the group has no stored cursor yet, write the cursor.
@@ -199,7 +199,7 @@ impl Claiming<'_> {
         if let Some(time) = cursor.busy_until(now) {
             return Ok(Claim::NotBefore(time));
         }
-        // This transaction's own lease has expired, but stays usable because the transaction still locks the cursor.
+        // Do not redeliver messages that this transaction has leased: its lock keeps even an expired lease usable.
         if cursor.is_own_lease() {
             return Ok(Claim::Busy);
         }
@@ -305,7 +305,7 @@ impl Claiming<'_> {
 struct PartitionReader<'a> {
     tables: &'a Tables,
     pid: i64,
-    /// Offset of the first stored message that the group has not settled.
+    /// Offset of the first stored message that the group still has to process.
     from: i64,
     now: i64,
     /// The queue's delay for new messages, in microseconds.
@@ -318,8 +318,8 @@ struct Messages {
     /// First offset of the messages to deliver.
     first: i64,
     last: i64,
-    /// The lease covers all messages after this offset, up to `last`. With conflation, the lease also covers the older
-    /// messages that the group skips.
+    /// The lease covers all messages after this offset, up to `last`. If the group gets only the newest message, the
+    /// lease also covers the skipped older ones.
     leased_after: i64,
     /// Time at which the oldest leased message was stored.
     written_at: i64,
@@ -393,8 +393,8 @@ impl PartitionReader<'_> {
         Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
     }
 
-    /// Reads only the newest message that can be delivered, for a group that conflates. Offsets are assigned in the
-    /// order of commits, so no older message can appear later.
+    /// Reads only the newest message that can be delivered, for a group with the setting `conflation`. Offsets are
+    /// assigned in the order of commits, so no older message can appear later.
     fn newest(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, now, delay } = *self;
         let tail = segment::tail(tables, pid, Visibility::CommittedNow);

@@ -60,12 +60,13 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     Ok(pop.end())
 }
 
-/// Maximum number of deliveries into which [`settle_unreceived`] splits the messages that it passes over. A consumer
-/// locks a whole delivery until its transaction ends, so 100 deliveries can keep at most 100 consumers busy.
+/// Maximum number of `delivery` rows that [`settle_unreceived`] writes for the messages before a cancelled one. A
+/// consumer locks a whole row until its transaction ends, so 100 rows can keep at most 100 consumers busy.
 const MAX_EARLIER_ROWS: i64 = 100;
 
-/// Settles a message that no consumer of the group has received. Creates deliveries for the unreceived messages before
-/// `offset`, so that later pops still get them. Returns `false` if the group has already received the message.
+/// Marks a message as finished before any consumer of the group has received it. Records the unreceived messages before
+/// `offset` in the table `delivery`, so that later pops still get them. Returns `false` if the group has already
+/// received the message.
 pub fn settle_unreceived(
     tables: &Tables,
     queue: &Queue,
@@ -121,8 +122,8 @@ struct ParallelPop<'a> {
 
 impl<'a> ParallelPop<'a> {
     /// Reads the group's cursor. If a transaction that received messages was rolled back, makes these messages
-    /// available again. Returns `None` if the group has no row in `parallel_cursor` yet, and another transaction has
-    /// locked its row in `cursor`.
+    /// available again. Returns `None` if the group has not read the partition in parallel yet, and another transaction
+    /// has locked its row in the table `cursor`.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -161,7 +162,7 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // If a lease remains from the time when the partition was ordered, convert the lease to a delivery.
+        // If a lease remains from the time when the partition was ordered, move the lease to the table `delivery`.
         if let Some(cursor) = ordered
             && let Some(lease) = cursor.live_lease(now)
         {
@@ -222,8 +223,8 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Treat messages that retention has deleted as received. If the group seemed to have unread messages,
-                // the next push would write no delivery hint, and pops would miss its message.
+                // Treat messages that retention has deleted as received. If the group seemed to be behind, the next
+                // push would not point pops to this partition, and they would miss its message.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
             // Deliver the messages before a damaged segment, and leave the segment to the next pop, which reports the
@@ -265,7 +266,7 @@ impl<'a> ParallelPop<'a> {
         cursor.failing_since = delivery.failing_since;
         cursor.deliveries = DeliveryCounts::of_range(delivery.last, delivery.attempts);
         let mut due_at = delivery.due_at;
-        // The offset of the first message that remains in `delivery` after this pop.
+        // The offset of the first message in this `delivery` row that the pop leaves for later.
         let rest = match self.read(&mut cursor, wanted) {
             Ok(Deliverable::Messages(mut found)) if found.first <= delivery.last => {
                 found.last = found.last.min(delivery.last);
@@ -331,13 +332,13 @@ impl<'a> ParallelPop<'a> {
     fn end(mut self) -> Claim {
         let Claiming { tables, partition, group, .. } = *self.claiming;
         let has_taken = self.after.taken.iter().any(|taken| taken.row == self.after.row);
-        // Write a new group's cursor even if the pop found nothing, because appends may omit delivery hints for a group
-        // without a cursor.
+        // Write a new group's cursor even if the pop found nothing, because without a cursor, later appends may not
+        // point the group's pops to this partition.
         if has_taken || self.is_new {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);
         }
-        // Read the partition's last offset only after writing the cursor, so that either this pop or a concurrent
-        // append notices that a delivery hint is needed (see `broker/delivery_hints.rs`).
+        // Read the partition's last offset only after writing the cursor. Either this pop then sees a concurrent
+        // append, or the append sees the new cursor, so no message is overlooked (see `broker/delivery_hints.rs`).
         let has_new = segment::tail(tables, partition.pid, Visibility::IncludingUncommitted).offset > self.after.upto;
         let others_may_roll_back = self.after.taken.iter().any(|taken| taken.row != self.after.row);
         self.may_have_more |= others_may_roll_back || (has_new && self.not_before.is_none());

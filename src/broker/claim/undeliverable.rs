@@ -55,8 +55,7 @@ impl Claiming<'_> {
     /// `cursor` past them in memory. Also shortens `found` so that it ends before the next undeliverable message, which
     /// the next pop handles.
     ///
-    /// With conflation, `found` contains only the newest message, and turning it into a dead letter also skips all
-    /// older ones.
+    /// If the group gets only the newest message, turning that message into a dead letter also skips all older ones.
     pub(super) fn file_undeliverable(
         &self,
         cursor: &mut Cursor,

@@ -1,7 +1,7 @@
 //! Applies acknowledgments, releases leases and renews leases in parallel partitions, whose messages several consumers
 //! of a group can process at the same time. In a parallel partition, an acknowledgment settles only the message that it
-//! names, not the messages before it. A **delivery** is a row of the table `delivery`, for consecutive messages that a
-//! consumer group has received together.
+//! names, not the messages before it. Each row of the table `delivery` stands for consecutive messages that a consumer
+//! group has received together.
 
 use super::{Ack, Consumer, Span, failure_report, refused, span_segments};
 use crate::broker::dead_letter::{self, Failure, compiled};
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Applies acknowledgments that share the same optional lease id.
 pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
     loop {
-        // Try again if another transaction changed the deliveries before this transaction could lock them.
+        // Try again if another transaction changed the messages' rows before this transaction could lock them.
         if let Some(results) = try_acks(consumer, lease, acks)? {
             return Ok(results);
         }
@@ -37,7 +37,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     }
     let stored = stored(tables, &leased)?;
     let spans = spans(&leased, &stored, acks.len())?;
-    // For each delivery in `leased`, maps the acknowledged offsets to indexes in `acks`.
+    // For each row in `leased`, maps the offset of each acknowledged message to the index of its acknowledgment.
     let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
     for (n, ack) in acks.iter().enumerate() {
@@ -94,8 +94,8 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
 }
 
-/// Returns the group's deliveries in a partition that have the valid lease `lease`, or any valid lease if `lease` is
-/// `None`.
+/// Returns the rows for the messages that the group has leased in a partition: under the lease `lease`, or under any
+/// lease if `lease` is `None`. Ignores expired leases.
 fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) -> Vec<Delivery> {
     let mut leased = match lease {
         Some(lease) => delivery::of_lease(tables, lease),
@@ -105,8 +105,8 @@ fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) ->
     leased
 }
 
-/// Locks the deliveries of the acknowledged messages, so that the caller can apply the acknowledgments in any order
-/// without a deadlock. Searches all leases of the group in the partition if `lease` is `None`.
+/// Locks the `delivery` rows of the acknowledged messages, so that the caller can apply the acknowledgments in any
+/// order without a deadlock. Searches all leases of the group in the partition if `lease` is `None`.
 pub fn lock_acknowledged(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
     loop {
         let leased = leased(tables, gid, pid, lease, clock::now());
@@ -131,8 +131,8 @@ fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<Stored>], ids: usize) -> 
     deliveries.iter().zip(stored).map(|(one, stored)| Span::new(stored, one.first - 1, one.last, ids)).collect()
 }
 
-/// Finds the message with this transaction id. Returns the index in `spans` of the delivery that contains the message,
-/// and the message's offset.
+/// Finds the message with this transaction id. Returns which element of `spans` contains the message, and the message's
+/// offset.
 fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>> {
     for (at, span) in spans.iter().enumerate() {
         if let Some(offset) = span.find(transaction_id)? {
@@ -143,7 +143,7 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>
 }
 
 impl Consumer<'_> {
-    /// Applies the acknowledgment of one message. The caller removes the acknowledged message from its delivery.
+    /// Applies the acknowledgment of one message. The caller removes the message from the table `delivery`.
     fn settle_one(
         &self,
         delivery: &Delivery,
@@ -220,7 +220,7 @@ impl Consumer<'_> {
         if delivery.due_at <= now {
             transaction::wake_consumers(self.queue.qid);
         } else {
-            // Let a waiting consumer learn the time of the retry, because it might sleep longer.
+            // Wake one waiting consumer, because it might otherwise sleep past the time of the retry.
             transaction::wake_some_consumers(self.queue.qid, 1);
         }
     }
@@ -241,9 +241,9 @@ impl Consumer<'_> {
     }
 }
 
-/// Locks the deliveries of a lease, and calls `change` with each of them. Skips deliveries of other tenants, and
-/// deliveries whose lease has ended. Returns the deliveries of the lease. With [`IfLocked::Skip`], also returns
-/// deliveries that other transactions have locked, but does not call `change` with them.
+/// Locks a lease's rows in the table `delivery`, calls `change` with each of them, and returns them. Skips rows of
+/// other tenants, and rows whose lease has ended. With [`IfLocked::Skip`], also returns rows that other transactions
+/// have locked, but does not call `change` with them.
 fn change_lease(
     tables: &Tables,
     tenant: u128,
@@ -271,7 +271,7 @@ fn change_lease(
                 }
                 Lock::Busy => {}
                 Lock::Gone => {
-                    // Read the rows again, because the replacement of this row must be locked before the later rows.
+                    // Another transaction has replaced or deleted this row, so start over to keep the lock order.
                     is_complete = false;
                     break;
                 }
@@ -294,8 +294,8 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
     Ok(completed.iter().map(Delivery::messages).sum())
 }
 
-/// Completes one message of a delivery. Waits if another transaction has locked the delivery. Returns `false` if the
-/// delivery was changed or deleted in the meantime.
+/// Completes one of the messages in a row of the table `delivery`. Waits if another transaction has locked the row.
+/// Returns `false` if the row was changed or deleted in the meantime.
 pub fn complete_one(tables: &Tables, delivery: &Delivery, offset: i64) -> bool {
     if delivery::lock(tables, delivery, IfLocked::Wait) != Lock::Held {
         return false;
@@ -319,7 +319,7 @@ pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> 
     Ok(partitions(&released))
 }
 
-/// Extends a lease so that it ends at `end` or later. Returns the deliveries of the lease. Does not wait for
+/// Extends a lease so that it ends at `end` or later. Returns the lease's `delivery` rows. Does not wait for
 /// transactions that are acknowledging messages of the lease, because they may stay open for a long time. No other
 /// consumer gets a message while a transaction that acknowledges the message is open.
 pub fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
@@ -340,7 +340,7 @@ fn partitions(deliveries: &[Delivery]) -> i64 {
     deliveries.iter().map(|delivery| (delivery.gid, delivery.pid)).collect::<BTreeSet<_>>().len() as i64
 }
 
-/// Returns, for each `(gid, pid)` in the lease, whether a leased message there has this transaction id.
+/// Returns, for each group and partition of the lease, whether a leased message there has this transaction id.
 pub fn find_in_lease(tables: &Tables, lease: u128, transaction_id: &str) -> Result<BTreeMap<(i64, i64), bool>> {
     let deliveries = delivery::of_lease(tables, lease);
     let stored = stored(tables, &deliveries)?;
