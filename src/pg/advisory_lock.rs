@@ -14,30 +14,31 @@ const QUEEN_LOCK_CLASS: u16 = 0x5145;
 pub enum Creation {
     /// A queue that a transaction creates or drops, identified by the hash of its tenant and name.
     Queue(u64),
-    /// All partitions of a queue, identified by the queue's key. A transaction takes a shared lock to create a
-    /// partition, and an exclusive lock to drop the queue.
+    /// All partitions of the queue with this id. A transaction takes a shared lock to create a partition, and an
+    /// exclusive lock to drop the queue.
     Partitions(i64),
-    /// The right to assign a `pid` to a new partition of a queue. A transaction releases the lock `PartitionKey` after
-    /// it has inserted the partition's row.
+    /// The right to assign an id to a new partition of a queue. A transaction releases the lock `PartitionKey` after it
+    /// has inserted the partition's row.
     PartitionKey(i64),
-    /// The right to create a cursor, identified by `gid` and `pid`.
+    /// The right to create the cursor of a consumer group in a partition, identified by the ids of both.
     Cursor(i64, i64),
-    /// A group's cursor in a parallel partition, identified by `gid` and `pid`. A pop holds this lock only while it
-    /// claims messages, not until its transaction ends.
+    /// A group's cursor in a partition that several consumers process in parallel, identified by the ids of group and
+    /// partition. A pop holds this lock only while it claims messages, not until its transaction ends.
     ParallelCursor(i64, i64),
-    /// The right to move or delete a group's [cursors in parallel partitions](Self::ParallelCursor), identified by
-    /// `gid`. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this lock
-    /// in shared mode while it claims messages. A lock for each partition could fill PostgreSQL's lock table.
+    /// The right to move or delete [cursors in parallel partitions](Self::ParallelCursor) for the consumer group with
+    /// this id. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this
+    /// lock in shared mode while it claims messages. One lock covers all partitions, because separate locks could fill
+    /// PostgreSQL's lock table.
     MoveParallelCursor(i64),
-    /// The right to claim messages for a group that has a concurrency limit, identified by `gid`. A pop holds this lock
-    /// only while it claims messages, not until its transaction ends.
+    /// The right to claim messages for the consumer group with this id, if the group has a concurrency limit. A pop
+    /// holds this lock only while it claims messages, not until its transaction ends.
     Concurrency(i64),
-    /// All consumer groups of a queue, identified by the queue's key. A transaction takes a shared lock to add or
-    /// change a group, and an exclusive lock to drop the queue.
+    /// All consumer groups of the queue with this id. A transaction takes a shared lock to add or change a group, and
+    /// an exclusive lock to drop the queue.
     Groups(i64),
-    /// One consumer group, identified by the queue's key and the hash of the group's name.
+    /// One consumer group, identified by the queue's id and the hash of the group's name.
     Group(i64, u64),
-    /// The exclusive right to count a group's recent dead letters, identified by `gid`.
+    /// The exclusive right to count the recent dead letters of the consumer group with this id.
     Count(i64),
     /// The exclusive right to run maintenance.
     Maintenance,

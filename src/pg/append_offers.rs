@@ -1,22 +1,22 @@
 //! Shared appends: one transaction stores the pushes of several sessions.
 //!
 //! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
-//! message to other sessions: it writes the message to shared memory. Shared appends let one commit store the messages
-//! of many producers, which would otherwise commit one after the other. The session that locks the partition next takes
-//! the offered messages from shared memory, and writes them together with its own messages. When the appending
-//! transaction ends, it tells the waiting sessions whether it has committed. Each session in a shared append then waits
-//! until the commit is as durable as its own `synchronous_commit` demands.
+//! message to other sessions: it writes the message to shared memory. The session that locks the partition next takes
+//! the offered messages from shared memory, and writes them together with its own messages. One commit then stores the
+//! messages of many producers, which would otherwise commit one after the other. When the appending transaction ends,
+//! it tells the waiting sessions whether it has committed. Each session whose message was stored then waits until the
+//! commit is as durable as its own `synchronous_commit` demands.
 //!
-//! - A transaction offers a message for a shared append only if it has written nothing else, because its rollback could
-//!   not undo the append.
-//! - A transaction stores messages of other sessions only when it is about to commit. If a shared append fails to
-//!   commit, each waiting session stores its own message.
-//! - A shared append leaves out sessions whose `synchronous_commit` is stricter than the appending session's. With a
-//!   weaker `synchronous_commit`, consumers could see a message that a crash can still lose.
+//! - A transaction lets another session store its message only if it has written nothing else, because its rollback
+//!   could not remove the message.
+//! - A transaction stores messages of other sessions only when it is about to commit. If the appending transaction
+//!   fails to commit, each waiting session stores its own message.
+//! - A session does not store messages for sessions whose `synchronous_commit` is stricter than its own, because
+//!   consumers could then see these messages while a crash can still lose them.
 //! - Sessions can offer messages only through shared memory, so `shared_preload_libraries` must contain queen. Without
 //!   shared memory, every session waits for the partition's lock.
 //!
-//! The states of a message that is offered for a shared append:
+//! The states of a message that one session offers for another session to store:
 //!
 //! ```text
 //! FREE ──offer──► WAITING ──take──► TAKEN ──commit──► DONE ──► FREE
@@ -32,10 +32,10 @@ use pgrx::pg_sys;
 use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Maximum size of a payload that is offered for a shared append, in bytes.
+/// Maximum size of a payload that one session can store for another, in bytes.
 pub const MAX_OFFERED_BYTES: usize = 4096 - 48;
 const MAX_OFFERS_PER_APPEND: usize = 128;
-/// How long a session waits for a shared append before it waits for the partition's lock instead, in milliseconds.
+/// Milliseconds that a session waits for another one to store its message, before it waits for the partition's lock.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;
@@ -44,8 +44,8 @@ const DONE: u64 = 3;
 const RETURNED: u64 = 4;
 const STATE: u64 = 7;
 
-/// The shared memory in which a session offers one message for a shared append. A session fills its `Slot` before it
-/// sets the state to `WAITING`, and other sessions read the `Slot` only after seeing that state.
+/// The shared memory in which a session leaves one message for another session to store. A session fills its `Slot`
+/// before it sets the state to `WAITING`, and other sessions read the `Slot` only after seeing that state.
 #[repr(C)]
 struct Slot {
     id: UnsafeCell<u128>,
@@ -62,10 +62,10 @@ struct Slot {
 
 #[derive(Clone, Copy)]
 struct Shared {
-    /// Number of messages that are waiting for a shared append.
+    /// Number of messages that are waiting for another session to store them.
     waiting: &'static AtomicU32,
-    /// One entry per backend, with the state of its offered message and a hash of the target partition. A backend's
-    /// entry is 0 if it offers no message.
+    /// For each backend: the state of the message that it wants another session to store, and a hash of the target
+    /// partition, or 0 if there is no such message.
     heads: &'static [AtomicU64],
     slots: *const Slot,
 }
@@ -85,8 +85,8 @@ pub(super) unsafe fn attach(area: *mut u8) {
 
 fn shared() -> Option<Shared> {
     // SAFETY: the shared memory at `AREA` contains a counter in its first 64 bytes, then the array `heads`, and then
-    // the slots at a multiple of 64. All fields in the shared memory at `AREA` may initially be zero. PostgreSQL never
-    // unmaps the shared memory at `AREA`.
+    // the slots at a multiple of 64. Zero is a valid initial value of all fields, and PostgreSQL never unmaps shared
+    // memory.
     unsafe {
         if AREA.is_null() {
             return None;
@@ -111,8 +111,8 @@ fn level() -> i32 {
     unsafe { pg_sys::synchronous_commit }
 }
 
-/// Returns a 61-bit hash of a partition. The lowest 3 bits are zero, because the entries of `heads` store a state in
-/// them. Hashes can collide, so each [`Slot`] also contains the `pid`.
+/// Returns a 61-bit hash of a partition. The lowest 3 bits of the result are zero, to leave space for a state such as
+/// `WAITING`. Hashes can collide, so each [`Slot`] also contains the partition's id.
 fn tag(pid: i64) -> u64 {
     (u64::from(database::current().to_u32()) << 32 ^ pid as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !STATE
 }
@@ -167,8 +167,8 @@ impl Drop for PublishedOffer<'_> {
     }
 }
 
-/// Offers a message to the session that appends to the partition next, and waits for the result. `try_lock` tries to
-/// lock the partition, and returns at once if another transaction has locked it.
+/// Asks the session that appends to the partition next to store a message, and waits for the result. `try_lock` tries
+/// to lock the partition, and returns at once if another transaction has locked it.
 pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> Lock) -> Offer {
     let Some(s) = shared().filter(|_| payload.len() <= MAX_OFFERED_BYTES) else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
@@ -192,7 +192,7 @@ pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> L
             DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
             RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
             // Wait for the commit of the session that is storing the message. Ignore cancel requests, because a
-            // cancelled push must store nothing, and the shared append can no longer be stopped.
+            // cancelled push must store nothing, and it is too late to withdraw the message.
             TAKEN if locked => std::hint::spin_loop(),
             TAKEN => wait_latch(10),
             // No other session has started to store this session's message yet. When a partition is unlocked,
@@ -223,13 +223,13 @@ pub struct Taken {
     pub payload: Vec<u8>,
 }
 
-/// Returns whether any message is waiting for a shared append, in any partition.
+/// Returns whether any message, in any partition, is waiting for another session to store it.
 pub fn any() -> bool {
     shared().is_some_and(|s| s.waiting.load(SeqCst) > 0)
 }
 
-/// Takes over the messages that other sessions offer for a shared append to this partition. The caller's transaction
-/// must have locked the partition, and must be about to commit.
+/// Takes over the messages that other sessions want to append to this partition. The caller's transaction must have
+/// locked the partition, and must be about to commit.
 pub fn take(pid: i64) -> Vec<Taken> {
     let Some(s) = shared() else { return Vec::new() };
     let mut taken = Vec::new();
@@ -271,7 +271,7 @@ impl Taken {
     }
 }
 
-/// Tells the sessions that wait for this shared append whether it has committed.
+/// Reports this transaction's commit or rollback to the sessions whose messages it has written.
 pub fn finish(written: &[Written], committed: bool) {
     let Some(s) = shared() else { return };
     for w in written {

@@ -23,13 +23,13 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Number of counters that track how many sessions wait for a commit to a queue. A database's oid selects its
-/// counter, so several databases may share one.
+/// Number of counters of the sessions that wait for a commit to a queue. Waiting sessions are counted by database oid,
+/// and several databases may share a counter.
 const COUNTERS: usize = 64;
-/// Number of bits for a queue's key in an entry of the change log. The keys of queues come from a sequence, whose
-/// values do not reach 2^48 in practice.
+/// Number of bits for a queue's id in an entry of the change log. Queue ids come from a sequence, whose values do not
+/// reach 2^48 in practice.
 const QID_BITS: u32 = 48;
-/// Stands for "any queue" in the change log, if a `qid` does not fit into [`QID_BITS`] bits.
+/// Stands for "any queue" in the change log, if a queue's id does not fit into [`QID_BITS`] bits.
 const ANY_QUEUE: u64 = 0;
 /// How long a reader of the change log waits for an entry that another session is still writing, in milliseconds.
 const UNWRITTEN_ENTRY_TIMEOUT_MS: usize = 200;
@@ -40,7 +40,7 @@ const MAX_SLEEP_MS: i64 = 1000;
 const POLL_MS: i64 = 50;
 
 /// An entry of the change log: a queue that has changed. The entry's first word contains the database's oid and 32 bits
-/// of the ring buffer's lap number. The entry's second word contains the `qid` and 16 bits of the lap number.
+/// of the ring buffer's lap number. The second word contains the queue's id and 16 bits of the lap number.
 #[repr(C)]
 struct Entry(AtomicU64, AtomicU64);
 
@@ -53,7 +53,7 @@ struct Shared {
     /// Whether any session has read the change log since PostgreSQL started.
     has_readers: AtomicBool,
     /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]). The counters may
-    /// overstate the number of sessions in `asleep`, but never understate it.
+    /// overstate the number of waiting sessions, but never understate it.
     sleeping: [AtomicU32; COUNTERS],
     entries: [Entry; ENTRIES as usize],
     backends: u32,
@@ -248,7 +248,7 @@ struct SleepingReader;
 impl SleepingReader {
     fn register(s: &Shared) -> SleepingReader {
         let database = database::current().to_u32();
-        // Increment the counter before setting the flag in `asleep`, because the counter must never be too low.
+        // Count this reader before marking it as asleep, because the number of sleeping readers must never be too low.
         counter(s, database).fetch_add(1, SeqCst);
         if let Some(flag) = flag() {
             flag.store(database, SeqCst);

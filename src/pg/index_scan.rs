@@ -22,8 +22,8 @@ pub enum Visibility {
     /// The scan returns committed rows, and also rows that running transactions are inserting or deleting; see
     /// [`Scan::in_progress`].
     IncludingUncommitted,
-    /// The scan returns rows that were committed when it began, and rows of this transaction. Slower than
-    /// `CommittedNow`, but always returns one version of a row that another transaction is replacing.
+    /// The scan returns rows that were committed when it began, and rows of this transaction. This mode is slower than
+    /// `CommittedNow`, but never misses a row that another transaction is replacing.
     LatestSnapshot,
 }
 

@@ -21,7 +21,7 @@ impl ArgumentType<'_> for JsonPath {
 /// A JSON path used as a condition, which holds if the path's first result exists and is neither false nor null.
 pub struct JsonCondition {
     path: JsonPath,
-    /// Holds temporary values while one text is checked.
+    /// Holds temporary values while the JSON path is evaluated for one document.
     memory: TemporaryContext,
 }
 
@@ -30,7 +30,7 @@ impl JsonCondition {
         JsonCondition { path, memory: TemporaryContext::new() }
     }
 
-    /// Returns whether the text fulfils the condition. Returns `false` for a text that jsonb cannot represent.
+    /// Returns whether `json` fulfils the condition. Returns `false` for a text that jsonb cannot represent.
     pub fn matches(&self, json: &str) -> bool {
         self.memory.run(|| {
             let Some(json) = Value::Jsonb(json).datum() else { return false };

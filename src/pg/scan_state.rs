@@ -16,8 +16,7 @@ pub(super) struct ScanState {
 }
 
 impl ScanState {
-    /// Starts an index scan. `keys` is the number of scan keys. `index` is the position of the index in the table's
-    /// layout.
+    /// Starts an index scan. `keys` is the number of scan keys. `index` is the index's position in `Layout::indexes`.
     ///
     /// # Safety
     /// The table and the index `relation` must be open, and stay open longer than the returned value.

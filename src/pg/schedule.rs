@@ -16,7 +16,7 @@ pub const LONGEST: Duration = Duration::from_secs(30);
 /// Time until the next background worker starts in a database without the extension. In a database without the
 /// extension, a background worker only checks whether the extension was installed.
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
-/// The `due_at` of an unused entry in the schedule.
+/// The start time (`due_at`) of an unused entry in the schedule.
 const NEVER: i64 = i64::MAX;
 /// Maximum number of databases that get background workers. In databases without a background worker, the sidecar or
 /// `queen.maintain()` must run maintenance.
@@ -124,12 +124,12 @@ fn bring_forward_to(database: Oid, at: i64) {
     }
 }
 
-/// Schedules the database's next background worker for [`LONGEST`] from now, replacing any earlier start time.
+/// Schedules the database's next background worker to start after the interval [`LONGEST`], even if it was due earlier.
 pub fn postpone(database: Oid) {
     postpone_by(database, LONGEST);
 }
 
-/// Schedules the database's next background worker for [`WITHOUT_EXTENSION`] from now.
+/// Schedules the database's next background worker to start after the interval [`WITHOUT_EXTENSION`].
 pub fn postpone_without_extension(database: Oid) {
     postpone_by(database, WITHOUT_EXTENSION);
 }
@@ -164,8 +164,8 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
 }
 
 /// Called after the commit of a transaction that has used the broker. `due_at` is the time for which the transaction
-/// has requested a background worker, for example for a timer. If `due_at` is `None`, only adds the database to the
-/// schedule, because the extension may have been installed after the launcher started.
+/// has requested a background worker, for example for a timer. A transaction that has requested no worker still adds
+/// its database to the schedule, because the extension may have been installed after the launcher started.
 pub fn committed(due_at: Option<i64>) {
     if due_at.is_some() || !IS_KNOWN.replace(true) {
         bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));

@@ -17,7 +17,7 @@ use std::cell::{OnceCell, RefCell};
 pub struct Table {
     pub(super) rel: pg_sys::Relation,
     layout: &'static Layout,
-    /// The open indexes, in the order in which the table's layout names them.
+    /// The open indexes, in the order of [`Layout::indexes`].
     indexes: Vec<OnceCell<pg_sys::Relation>>,
     /// Number of columns of the table, including columns that an administrator has added or dropped.
     columns: usize,
@@ -296,13 +296,13 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks the tables and indexes that an append writes, so that DDL commands on them cannot block the append later.
+    /// Locks the tables and indexes needed to append messages, so that DDL commands cannot block the append later.
     pub fn open_all(&self) {
-        // All tables that an append writes are among the first nine in `LAYOUTS`.
+        // The first nine entries of `LAYOUTS` include all tables that are written when messages are appended.
         for (slot, layout) in self.slots.iter().zip(&LAYOUTS[..9]) {
             slot.get_or_init(|| RefCell::new(Table::open(layout))).borrow().writer();
         }
-        // An append also reads the cursors of parallel partitions.
+        // Appending messages also reads the table `parallel_cursor`.
         self.parallel_cursor().borrow().index(0);
     }
 

@@ -5,7 +5,7 @@ use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// The name of a table in `sql/20-tables.sql`, and its indexes, which scans identify by position.
+/// The names of a table in `sql/20-tables.sql` and of its indexes. Scans select an index by its position in `indexes`.
 pub struct Layout {
     pub name: &'static CStr,
     pub columns: usize,

@@ -28,7 +28,8 @@ enum Indexes {
     Summarizing,
 }
 
-/// `TU_Summarizing` of PostgreSQL 16 and later. PostgreSQL 15 has a `bool` instead of the type `TU_UpdateIndexes`.
+/// The value of `TU_Summarizing`, with which PostgreSQL 16 and later report that only BRIN indexes need new entries.
+/// PostgreSQL 15 has a `bool` instead of the type `TU_UpdateIndexes`.
 const TU_SUMMARIZING: u32 = 2;
 
 /// The executor's state for writing to one table.
@@ -219,7 +220,7 @@ impl TableWriter {
 
     /// Calls the closure `queue` to queue `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
-        // Triggers can write data of other applications, so this transaction must not release its locks early.
+        // Triggers can write data of other applications, so locks must be held until the commit is on disk.
         transaction::note_foreign_write();
         // SAFETY: these calls begin and end the collection of trigger events, as PostgreSQL's executor does for each
         // statement.

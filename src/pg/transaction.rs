@@ -18,10 +18,10 @@
 //! loses the lease, the messages are delivered again.
 //!
 //! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
-//! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. If its commit can still fail
-//! ([`may_still_fail`]), a session stores its messages itself. A shared append ([`append_offers`]) would store a
-//! session's messages even if that session's commit failed. If another library writes data after this module's
-//! callback, this module flushes the commit record before PostgreSQL releases the locks.
+//! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. A session whose commit can
+//! still fail ([`may_still_fail`]) does not let another session store its messages ([`append_offers`]), because its
+//! rollback could not remove them. If another library writes data after this module's callback, this module flushes the
+//! commit record before PostgreSQL releases the locks.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
@@ -68,9 +68,9 @@ struct State {
     /// Number of advisory locks on queues that this transaction has taken.
     queue_locks: usize,
     partitions: Vec<i64>,
-    /// The messages that this transaction has stored for other sessions in a shared append.
+    /// The messages that this transaction has stored for other sessions.
     written: Vec<append_offers::Written>,
-    /// The `qid` of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
+    /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(i64, usize)>,
     /// Time for which this transaction has requested a background worker, in microseconds since 2000-01-01 UTC.
     worker_due_at: Option<i64>,
@@ -112,7 +112,7 @@ pub fn end_call() {
     with(|s| s.wal_records_seen = wal_records());
 }
 
-/// Records that this transaction has locked the partition `pid` for an append.
+/// Records that this transaction has locked a partition to append messages.
 pub fn note_append(pid: i64) {
     with(|s| {
         s.has_appended = true;
@@ -120,7 +120,7 @@ pub fn note_append(pid: i64) {
     });
 }
 
-/// Records the messages of a shared append, so that their sessions are notified when this transaction ends.
+/// Records the messages stored for other sessions, so that these sessions are notified when this transaction ends.
 pub fn note_append_for(written: impl Iterator<Item = append_offers::Written>) {
     with(|s| s.written.extend(written));
 }
@@ -220,7 +220,7 @@ pub fn require_durable() {
     with(|s| s.must_be_durable = true);
 }
 
-/// Records that code outside the broker has written data, so this transaction must not release its locks early.
+/// Records that code outside the broker has written data, so locks must be held until the commit is on disk.
 pub fn note_foreign_write() {
     with(|s| s.has_foreign_writes = true);
 }
@@ -269,7 +269,7 @@ pub fn register(callbacks: &'static Callbacks) {
     }
 }
 
-/// Runs `work` in a PostgreSQL callback. If `work` returns an error, raises it after all Rust functions have returned.
+/// Runs `work` in a PostgreSQL callback. If `work` returns an error, raises it after all Rust destructors have run.
 fn guarded(work: impl FnOnce() -> Result<()>) {
     // SAFETY: only the outermost function of a PostgreSQL callback calls `guarded`, and all values with destructors
     // live inside `work`.

@@ -14,35 +14,33 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 /// Number of hash slots to which queues are assigned. If two queues have the same hash slot, a commit to one queue also
 /// wakes the consumers that wait for the other, and these consumers sleep again.
 const HASH_SLOTS: usize = 1024;
-/// Number of groups into which the hash slots of queues are divided. There are 64 groups of hash slots, so that a
-/// 64-bit integer can store, with one bit for each group, for which groups a backend waits.
+/// Number of bits in the mask that tells for which queues a backend waits. Each bit of the mask stands for a group of
+/// hash slots, so that the mask fits into a 64-bit integer.
 const SLOT_GROUPS: usize = 64;
 /// The bit of [`Entry::consumers`] that is set when another backend wakes this one.
 const WOKEN: u64 = 1 << 63;
 /// The bit of [`Entry::consumers`] that is set together with [`WOKEN`] if another consumer, and not a commit, wakes the
 /// backend.
 const WOKEN_BY_CONSUMER: u64 = 1 << 61;
-/// All bits of [`Entry::consumers`] that do not belong to the hash.
+/// The bits of [`Entry::consumers`] that are flags, and not part of the hash of queue and consumer group.
 const FLAGS: u64 = WOKEN | WOKEN_BY_CONSUMER | GATHERS;
-/// The bit of [`Entry::consumers`] that is set while a backend sleeps in [`gather`], so that its next pop finds more
-/// messages. While the bit is set, commits wake no other consumer of the group, because this backend will pop the new
-/// messages.
+/// The bit of [`Entry::consumers`] that is set while a backend delays its pop to get a larger batch ([`gather`]).
+/// During the delay, commits wake no other consumer of the group, because this backend will pop the new messages.
 const GATHERS: u64 = 1 << 62;
 
 /// Maximum time that a consumer sleeps before it checks for messages, in milliseconds. Consumers must check regularly,
-/// because some messages become available without waking them: other backends commit prepared transactions, and leases
-/// and delays end without a commit.
+/// because they are not woken when a prepared transaction commits, or when a lease or a message's delay ends.
 pub const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum time, in milliseconds, that a waiting consumer sleeps if commits cannot wake it, because there is no shared
 /// memory, or because one of its queues does not exist yet.
 pub const UNREGISTERED_SLEEP_MS: i64 = 50;
-/// Interval at which a consumer checks whether another one still gathers messages, in milliseconds. A new message wakes
-/// the consumer earlier, but the end of a lease or delay does not.
+/// Milliseconds between a consumer's checks whether another consumer still delays its pop to get a larger batch. Once
+/// no pop is delayed, a new message wakes the checking consumer, but an expired lease or a due message does not.
 const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
 #[repr(C)]
 struct Shared {
-    /// For each group of hash slots: the number of backends that wait for a queue in this group.
+    /// For each bit of the mask [`Entry::waits_for`]: the number of waiting backends that have set it.
     waiting: [AtomicU32; SLOT_GROUPS],
     /// For each hash slot: the number of commits that have changed a queue with this hash.
     commits: [AtomicU64; HASH_SLOTS],
@@ -53,10 +51,10 @@ struct Shared {
 
 #[repr(C)]
 struct Entry {
-    /// The groups of hash slots for which the backend waits, one bit each.
+    /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
-    /// A hash of the queue and the consumer group for which the backend waits, and the bits [`FLAGS`]. 0 if the backend
-    /// waits for several queues: then every commit to them wakes it.
+    /// A hash of the queue and the consumer group for which the backend waits, and the bits [`FLAGS`]. A backend that
+    /// waits for several queues stores 0, and every commit to these queues wakes it.
     consumers: AtomicU64,
 }
 
@@ -93,8 +91,8 @@ fn entries(s: &Shared) -> &[Entry] {
     unsafe { std::slice::from_raw_parts(s.entries.as_ptr(), s.backends as usize) }
 }
 
-/// Wakes consumers that wait for one of these queues, at most the given number of each group. Call `wake` only after
-/// other sessions can see the changes of the transaction.
+/// Wakes waiting consumers. `queues` contains the id of each queue, and how many consumers to wake at most per group.
+/// Call `wake` only after other sessions can see the changes of the transaction.
 pub fn wake(queues: &[(i64, usize)]) {
     let Some(s) = shared() else { return };
     for &(qid, limit) in queues {
@@ -126,9 +124,9 @@ pub fn wake(queues: &[(i64, usize)]) {
     }
 }
 
-/// Wakes a backend if it waits for the queue and the consumer group whose hash is `consumers`, and was not woken yet.
-/// Returns whether this call has woken the backend. `flags` is [`WOKEN`], together with [`WOKEN_BY_CONSUMER`] if a
-/// consumer and not a commit makes this call.
+/// Wakes a backend if it is still asleep, and if `consumers` is the hash of its queue and consumer group. Returns
+/// whether this call has woken the backend. A commit passes [`WOKEN`] as `flags`, and a consumer adds
+/// [`WOKEN_BY_CONSUMER`].
 fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
     let is_asleep = entry.consumers.compare_exchange(consumers, consumers | flags, SeqCst, SeqCst).is_ok();
     if is_asleep {
@@ -155,8 +153,8 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// Creates a `Waiter` with which a consumer of the group `group` waits for the queues with the keys `qids`. If
-    /// `qids` is empty, no commit wakes the caller before its timeout.
+    /// Creates a `Waiter` with which a consumer of `group` waits for the queues with the ids `qids`. If `qids` is
+    /// empty, no commit wakes the caller before its timeout.
     pub fn new(qids: &[i64], group: &str) -> Waiter {
         let consumers = match qids {
             [qid] => hash_of_consumers(*qid, group),
@@ -226,7 +224,7 @@ impl Waiter {
         }
     }
 
-    /// Returns whether another consumer, which may have left messages, has woken this one since the last `arm`.
+    /// Returns whether, since the last call of `arm`, another consumer has woken this one to pop remaining messages.
     pub fn was_woken_by_consumer(&self) -> bool {
         let flags = shared().filter(|_| self.is_registered).map_or(0, |s| entries(s)[my_slot()].consumers.load(SeqCst));
         flags & WOKEN_BY_CONSUMER != 0
@@ -239,7 +237,7 @@ impl Waiter {
         loop {
             let left = (end - super::clock::now() + 999) / 1000;
             if left <= 0 {
-                // The destructor wakes another consumer in place of this one if the bit is still set, as after an error.
+                // Clear the flag, or the destructor would wake another consumer to pop instead, as after an error.
                 self.set_flags(0);
                 return;
             }
@@ -248,8 +246,8 @@ impl Waiter {
         }
     }
 
-    /// Wakes another consumer of the group. Call `wake_another` if a consumer has found messages without being woken by
-    /// a commit, because there may be more messages, and no commit has woken the other consumers either.
+    /// Wakes another consumer of the group. A consumer calls this method if it has found messages that no commit has
+    /// announced, because there may be more, and the other consumers are still asleep.
     pub fn wake_another(&self) {
         if self.is_registered
             && self.consumers != 0
@@ -268,22 +266,22 @@ impl Drop for Waiter {
     }
 }
 
-/// Sleeps for `ms` milliseconds, but not past the time `end`, so that messages gather for the caller's next pop.
-/// Meanwhile, commits to the queue wake no other consumer of the group, so the caller must pop, and then call
-/// [`wake_consumer`] if it has left messages.
+/// Sleeps for `ms` milliseconds, but not past the time `end`, so that the caller's next pop gets a larger batch. During
+/// the sleep, commits to the queue wake no other consumer of the group. The caller must pop after the sleep, and call
+/// [`wake_consumer`] if messages remain.
 pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
     Waiter::new(&[qid], group).gather(ms.min((end - super::clock::now()) / 1000));
 }
 
-/// Returns whether another consumer of the group is sleeping in [`gather`].
+/// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
 pub fn another_gathers(qid: i64, group: &str) -> bool {
     let gathering = hash_of_consumers(qid, group) | GATHERS;
     shared().is_some_and(|s| entries(s).iter().any(|entry| entry.consumers.load(SeqCst) == gathering))
 }
 
-/// Sleeps until no other consumer of the group is in [`gather`], but not past the time `end`. If two consumers gathered
-/// at the same time, each pop would get only half of the messages. Returns `true` at once if another consumer
-/// reports that it has left messages in the queue.
+/// Sleeps while another consumer of the group delays its pop ([`gather`]), but not past the time `end`. If two
+/// consumers waited for a larger batch at the same time, each would get only half of the messages. Returns `true` at
+/// once if another consumer reports that it has left messages in the queue.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {
