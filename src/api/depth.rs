@@ -1,4 +1,4 @@
-//! SQL functions that count a queue's pending, leased and settled messages, and show the lag of its groups.
+//! SQL functions that count a queue's pending, leased and processed messages, and show the lag of its groups.
 
 use crate::api::arguments;
 use crate::broker::depth::{self, Depth};

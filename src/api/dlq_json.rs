@@ -77,7 +77,7 @@ pub fn dlq_record_json(call: &Call, (args, preview): (DlqRecordJsonArguments, Pr
 }
 
 /// Writes a dead letter as JSON. Copies the payload byte for byte instead of using jsonb, because jsonb cannot
-/// represent some valid JSON texts. With `max_chars`, writes the beginning of the payload as a string instead.
+/// represent some valid JSON texts. If `max_chars` is set, writes only the beginning of the payload, as a string.
 fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usize>) -> String {
     let raw = |text: &str| -> Box<RawValue> {
         RawValue::from_string(text.to_owned()).unwrap_or_else(|_| {

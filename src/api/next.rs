@@ -33,14 +33,14 @@ arguments! {
     }
 }
 
-/// Pause in milliseconds before a consumer searches again, if it has found no messages although the queue seemed to have
-/// some. Without the pause, the consumer could use a whole core.
+/// Pause in milliseconds before a consumer searches again, if it has found no messages although the queue seemed to
+/// have some. Without a pause between its pops, the consumer could use a whole CPU core.
 const RETRY_PAUSE_MS: i64 = 5;
 
-/// A consumer stops gathering this long before its lease ends, in microseconds, so that it can still complete the lease.
+/// Time that a consumer reserves for completing its messages before their lease ends, in microseconds.
 const LEASE_END_MARGIN: i64 = 250_000;
 
-/// A queue from which a call of `next` has taken all messages, so that the next call should let new ones gather.
+/// A queue that a call of `next` has emptied, so the following call should wait for its batch to fill.
 struct EmptiedQueue {
     queue: Queue,
     lease_end: i64,
@@ -111,8 +111,8 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             commits.commit();
             if !consumer.has_group.get() {
-                // Another transaction is creating or dropping the group. Pop again soon, because a group that does not
-                // exist skips new messages.
+                // Another transaction is creating or dropping the group. Pop again soon, because the group will not get
+                // messages that are pushed before it exists.
                 Waiter::new(&[], &consumer.group).sleep(waiters::UNREGISTERED_SLEEP_MS);
                 continue;
             }
@@ -134,8 +134,8 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
     Ok(call.row(&[Value::opt_uuid(lease), Value::Text(&messages), completed.map_or(Value::Null, Value::Int8)]))
 }
 
-/// Messages may gather for less than this time, in milliseconds. It is the shortest duration of a lease, because the
-/// messages of the caller's last lease are completed only afterwards.
+/// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. The wait must be
+/// shorter than the shortest lease, because the consumer's previous messages are completed only after it.
 const GATHER_LIMIT_MS: i32 = 1000;
 
 fn gather_ms(value: Option<i32>) -> Result<i32> {
@@ -164,8 +164,8 @@ impl Consumer {
         let limits = queue.options.concurrency_limits();
         let may_be_cut_short = first.attempt > 1 || limits.group > 0 || limits.partition > 0;
         if delivered >= i64::from(self.batch) || may_be_cut_short {
-            // Wake another consumer of the group, because the queue may have more messages. While this consumer was
-            // gathering messages, their commits woke no other consumer.
+            // Wake another consumer of the group, because the queue may have more messages. Pushes woke no other
+            // consumer while this one was waiting for its batch to fill.
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
             let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
@@ -184,8 +184,8 @@ impl Consumer {
         self.batch > 1 && self.gather_ms > 0
     }
 
-    /// Sleeps while another consumer of the group gathers messages, and then gathers messages itself. Gathers for three
-    /// quarters of `gather_ms`, because a message is usually waiting already.
+    /// Waits for a batch to fill, but first sleeps while another consumer of the group is doing so. The batch gets only
+    /// three quarters of `gather_ms` to fill, because its first message has usually arrived already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
         let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, end);
         if !has_backlog {

@@ -261,8 +261,9 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
     Ok(out)
 }
 
-/// Returns the messages as JSON for the sidecar. Does not repeat values that all messages of a segment share. Copies
-/// payloads byte for byte, because parsing JSON would change numbers and the order of keys.
+/// Returns the messages as JSON for the sidecar. Writes shared values, such as the creation time, only once for
+/// messages that were stored together. Copies payloads byte for byte, because parsing JSON would change numbers and the
+/// order of keys.
 fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     let batches = &search.found;
     let opener = Opener::new();
@@ -280,8 +281,7 @@ fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
         out.push_str(",\"consumerGroup\":");
         push_string(&mut out, &batch.group);
         _ = write!(out, ",\"deliveryAttempt\":{},\"segments\":[", batch.attempt);
-        // Start a new JSON object for each segment, because the object contains the time at which the segment was
-        // stored.
+        // Messages that were stored together share one JSON object, which contains their creation time.
         let mut segment = None;
         each_message(std::slice::from_ref(batch), |_, offset, created_at, frame| {
             if segment != Some(created_at) {

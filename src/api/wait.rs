@@ -33,7 +33,7 @@ arguments! {
     }
 }
 
-/// Time that a committed drop gets to release its locks, in milliseconds.
+/// Time to wait for a transaction that has dropped a group or queue to release its locks, in milliseconds.
 const LOCK_RELEASE_PAUSE_MS: i64 = 5;
 
 pub fn wait(call: &Call, args: WaitArguments<'_>) -> Result<Datum> {
@@ -75,8 +75,9 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 
-/// Sleeps until the group may find a message in at least one of the queues, or until `end`. Returns the queues
-/// that may have a message. `known_qids` saves a lookup if it has the keys of the queues; it may be empty or outdated.
+/// Sleeps until the group may find a message in at least one of the queues, or until `end`. Returns the queues that may
+/// have a message. To save a lookup, the caller can pass the queues' keys in `known_qids`, even if they may be
+/// outdated.
 pub(super) fn until_ready(
     commits: &Commits,
     tenant: u128,
@@ -102,12 +103,13 @@ pub(super) fn until_ready(
         let now = clock::now();
         let with_messages = existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now));
         let mut ready: Vec<_> = with_messages.map(|queue| WatchedQueue { needs_pop_now, ..queue.clone() }).collect();
-        // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. Otherwise the
-        // group would subscribe only after the next push, and skip that message.
+        // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. Without that
+        // pop, the group would subscribe only after the next push, and skip the pushed message.
         for before in last_check.iter().filter(|before| before.has_group) {
             let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
             if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {
-                // The drop wakes consumers just before it releases its locks, which the pop needs.
+                // A transaction that drops a group or queue wakes consumers just before it releases its locks, so wait
+                // briefly before popping.
                 Waiter::new(&[], group).sleep(LOCK_RELEASE_PAUSE_MS);
                 ready.push(WatchedQueue { needs_pop_now: true, ..before.clone() });
             }
@@ -162,7 +164,7 @@ pub(super) struct WatchedQueue {
     /// next [`MAX_SLEEP_MS`].
     at: Option<i64>,
     has_group: bool,
-    /// Whether the consumer should pop without gathering: the queue has a backlog, or the group must subscribe again.
+    /// Whether to pop without waiting for a full batch: the queue has a backlog, or the group must subscribe again.
     pub needs_pop_now: bool,
 }
 

@@ -24,18 +24,18 @@ pub struct Cursor {
     pub pid: i64,
     /// Sequence number of the cursor's row. If a cursor has several rows, the one with the highest `seq` is current.
     seq: i64,
-    /// The group has settled all messages up to this offset, which is -1 if none is settled.
+    /// The offset up to which the group has finished with all messages, or -1 if it has finished with none.
     pub committed: i64,
-    /// How often the first unsettled message has failed.
+    /// How often the first message after the cursor has failed.
     pub retries: i32,
     pub lease: Option<Lease>,
     pub deliveries: DeliveryCounts,
-    /// Time at which the first unsettled message failed for the first time, or `None` if it has not failed.
+    /// Time at which the first message after the cursor began to fail, or `None` if it has not failed.
     pub failing_since: Option<i64>,
     /// Time at which the pause after a failure ends, or `None` if there is no pause.
     pub not_before: Option<i64>,
-    /// The `due_at` of this cursor's delivery hint. Another transaction may have moved or deleted this delivery hint
-    /// since the last pop.
+    /// The time at which pops should next check this partition, copied from the group's delivery hint. Another
+    /// transaction may have rescheduled or deleted the hint since the last pop.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
@@ -87,8 +87,8 @@ impl Cursor {
     }
 
     /// Returns the time at which the lease, or the pause after a failure, ends. Returns `None` if the cursor has
-    /// neither lease nor pause. A registered group has a delivery hint for this partition that is due no later than the
-    /// returned time.
+    /// neither lease nor pause. If the group pops without naming a partition, a delivery hint makes its pops check this
+    /// partition no later than the returned time.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -100,14 +100,14 @@ impl Cursor {
     }
 
     /// Returns the time until which the group gets no messages of the partition because of a lease or a pause. Returns
-    /// `None` if there is no lease or pause, or if `due_at` is not the time of this cursor's delivery hint. Until the
-    /// returned time, pops can skip the partition without changing its delivery hint.
+    /// `None` if there is no lease or pause, or if `due_at` differs from [`Cursor::hint_at`]. Until the returned time,
+    /// pops can skip the partition without rescheduling their next check of it.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
 
-    /// Settles all messages up to `offset`, because the message at `offset` became a dead letter or was dropped. Sets
-    /// the count of failures to 0 for the next message.
+    /// Moves the cursor past the message at `offset`, which became a dead letter or was dropped. Sets the count of
+    /// failures to 0 for the next message.
     pub fn skip_to(&mut self, offset: i64) {
         self.committed = offset;
         self.retries = 0;
@@ -145,8 +145,8 @@ pub enum LockedCursor {
 
 /// Locks the cursor of a group in a partition, so that the caller can change it.
 ///
-/// To avoid deadlocks, a transaction must lock cursors in the order of group names, then of `pid`. The lock order uses
-/// group names, because a lease can span queues, and a group has a different `gid` in each queue.
+/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition key. The lock order
+/// uses group names, because a lease can span queues, and a group has a different key in each queue.
 pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
     lock_unless(tables, gid, pid, if_locked, |_| false)
 }
@@ -197,7 +197,7 @@ pub fn lock_unless(
 
 thread_local! {
     static LAST_SEQ: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
-    /// The leases that this transaction has created or changed, as `(gid, pid, lease id)`.
+    /// The leases that this transaction has created or changed, as (group key, partition key, lease id).
     static OWN_LEASES: RefCell<HashSet<(i64, i64, u128)>> = RefCell::default();
 }
 
@@ -262,8 +262,8 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
-/// Returns the last leased offset, if another transaction has leased messages of the partition to the group. If the
-/// lease is not committed yet, its extent is unknown, so returns the offset of the group's first unsettled message.
+/// Returns the last leased offset, if another transaction has leased messages of the partition to the group. For an
+/// uncommitted lease, whose size is unknown, returns the first offset after the cursor.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
@@ -271,7 +271,7 @@ pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64>
     lease.map(|lease| lease.batch_end).or(in_use.then_some(newest.committed + 1))
 }
 
-/// Returns whether the group has settled all messages up to the offset `tail`, or will have settled them if a running
+/// Returns whether the group has finished with all messages up to the offset `tail`, or will have if a running
 /// transaction commits. Returns `None` if the group has no cursor in the partition.
 pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<bool> {
     let drained = |cursor: &Cursor| cursor.lease.is_none() && cursor.committed >= tail;
@@ -293,8 +293,8 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If the cursor has no new version, return `true` to be safe: the updating transaction has just ended, and
-            // may have committed.
+            // If there is no new row version, the updating transaction has just ended. To be safe, assume that it has
+            // acknowledged all messages.
             any |= !has_new_row && !has_new_version;
         }
         any
@@ -346,8 +346,8 @@ pub fn cancel_creation(gid: i64, pid: i64) {
     unlock(Creation::Cursor(gid, pid));
 }
 
-/// Returns the `(gid, pid)` of each cursor that may have this lease, in lock order. The caller must lock and check each
-/// cursor, because the lease may have ended.
+/// Returns the group key and partition key of each cursor that may have this lease, in lock order. The caller must lock
+/// and check each cursor, because the lease may have ended.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease));
     found.push(cursor_of_lease(lease));
@@ -380,7 +380,7 @@ pub fn few_of_group(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>>
     Some(found)
 }
 
-/// Looks up `key` in an index, and returns the `(gid, pid)` of each matching cursor, committed or not.
+/// Looks up `key` in an index, and returns the group and partition of each matching cursor, committed or not.
 fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     let table = tables.cursor().borrow();
     let mut found = Vec::new();

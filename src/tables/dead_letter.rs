@@ -99,8 +99,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The dead letter's [`kind`] hash for every failure class, because the same error may have been classified
-    /// differently before.
+    /// The [`kind`] hashes that this dead letter would have in each failure class, because earlier dead letters with
+    /// the same error may have another class.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,

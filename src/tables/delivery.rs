@@ -1,5 +1,5 @@
 //! Stores deliveries. A delivery is a row with the offsets of consecutive messages that a group has received, but not
-//! settled. Only parallel partitions have deliveries.
+//! finished with. The table is used only for parallel partitions, on which several consumers of a group work at once.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -32,12 +32,12 @@ pub struct Delivery {
     pub failing_since: Option<i64>,
     /// Whether the running transaction has delivered the messages.
     pub is_own: bool,
-    /// Physical position of the delivery's row, or `None` if the delivery is not stored yet.
+    /// Physical position of the row, or `None` if it is not stored yet.
     pub tid: Option<Tid>,
 }
 
 impl Delivery {
-    /// Creates a delivery without a lease, whose messages become available at `due_at`.
+    /// Creates a `Delivery` for messages that have no lease, and become available at `due_at`.
     pub fn new(gid: i64, pid: i64, due_at: i64, first: i64, last: i64) -> Delivery {
         Delivery {
             gid,
@@ -100,15 +100,15 @@ pub fn insert(tables: &Tables, delivery: &Delivery) {
     ]);
 }
 
-/// Deletes the row of a delivery, which the caller has locked.
+/// Deletes a row that the caller has locked.
 pub fn delete(tables: &Tables, delivery: &Delivery) {
     if let Some(tid) = delivery.tid {
         tables.delivery().borrow().delete(tid);
     }
 }
 
-/// Locks the row of a delivery, so that the caller can delete or replace the row. Returns `Gone` if another transaction
-/// has deleted the delivery since it was read.
+/// Locks a row of the table `delivery`, so that the caller can delete or replace it. Returns `Gone` if another
+/// transaction has deleted the row since it was read.
 pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
     match delivery.tid {
         Some(tid) => tables.delivery().borrow().lock(tid, Strength::Change, if_locked),
@@ -116,17 +116,17 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
     }
 }
 
-/// Returns the deliveries of a lease, in the order in which transactions must lock them.
+/// Returns the rows that belong to a lease, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
     all(tables, 1, &[eq(1, Value::Uuid(lease))])
 }
 
-/// Returns the deliveries of a group in a partition, in the order in which transactions must lock them.
+/// Returns a group's rows for one partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
-/// Returns the earliest time at which a group can get one of its deliveries in a partition again. Ignores leases of the
+/// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases of the
 /// running transaction, because they do not expire.
 pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
@@ -143,15 +143,15 @@ fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     found
 }
 
-/// Maximum expected time between a delivery's `due_at` and its insertion, in microseconds. A delivery that exceeds this
-/// delay may be found only by the next full scan.
+/// Maximum time by which a new row's `due_at` is expected to lie in the past, in microseconds. The messages of a row
+/// that is dated further back may not be redelivered until the next full scan.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full scans of a group's due deliveries in a partition, in microseconds. The interval grows
-/// if full scans are slow, so that they take at most a twentieth of a backend's time.
+/// Minimum time between two full scans for a group's messages to redeliver in a partition, in microseconds. Slow full
+/// scans run less often, so that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
-/// The `due_at` at which this backend's next scan for deliveries starts. Most scans skip the start of the index, where
-/// deleted deliveries pile up while an old snapshot blocks VACUUM.
+/// The `due_at` at which this backend's next scan for messages to redeliver starts. Most scans skip the start of the
+/// index, where deleted rows pile up while an old snapshot blocks VACUUM.
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
     from: i64,
@@ -162,8 +162,8 @@ thread_local! {
     static SCAN_STARTS: RefCell<HashMap<(i64, i64), ScanStart>> = RefCell::default();
 }
 
-/// After a rollback, makes the next scans read all due deliveries and all leases, because the rollback may have restored
-/// deleted ones.
+/// Makes the next scans of the table `delivery` start at the beginning, because a rollback may have restored deleted
+/// rows.
 pub fn forget_scan_starts() {
     SCAN_STARTS.with_borrow_mut(HashMap::clear);
     FIRST_LEASE.set((0, 0));
@@ -173,12 +173,12 @@ pub fn forget_scan_starts() {
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
-    /// Whether more deliveries may be due, because [`due`] reached its `limit` or skipped deliveries that are in use.
+    /// Whether more messages may be due, because [`due`] reached its `limit` or skipped rows that are in use.
     pub more: bool,
 }
 
-/// Returns at most `limit` of the group's deliveries in a partition that are due for redelivery. The deliveries that
-/// have waited longest come first.
+/// Returns at most `limit` rows with messages of the partition that are due for redelivery to the group. The messages
+/// that have waited longest come first.
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     let started = clock::now();
     let known = SCAN_STARTS.with_borrow(|starts| starts.get(&(gid, pid)).copied().unwrap_or_default());
@@ -231,7 +231,7 @@ struct AtWorkInPartition {
     next_end: i64,
 }
 
-/// How many messages a group is processing in each partition, sorted by `pid`.
+/// How many messages a group is processing in each partition, sorted by partition key.
 pub struct AtWork(Vec<AtWorkInPartition>);
 
 impl AtWork {
@@ -274,9 +274,8 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
-    // Scan the deliveries twice, because one scan can miss some. The scan with `IncludingUncommitted` may miss a
-    // delivery whose lease is being renewed. The scan with `LatestSnapshot` misses deliveries that running transactions
-    // have inserted.
+    // Scan the table twice, because each scan can miss rows. The scan with `IncludingUncommitted` may miss a row whose
+    // lease is being renewed. The scan with `LatestSnapshot` misses rows that running transactions have inserted.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -299,7 +298,7 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
         let mut counted = AtWorkInPartition { pid: deliveries[0].0, messages: 0, next_end: i64::MAX };
         let mut upto = i64::MIN;
         for &(_, first, last, end) in deliveries {
-            // Count each message once, even if the scans have found two versions of its delivery.
+            // Count each message once, even if the scans have found two versions of its row.
             counted.messages += (last - upto.max(first - 1)).max(0);
             counted.next_end = counted.next_end.min(end);
             upto = upto.max(last);
@@ -309,12 +308,12 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     AtWork(found.chunk_by(|a, b| a.0 == b.0).map(of_partition).collect())
 }
 
-/// Deletes the deliveries of groups and partitions that no longer exist.
+/// Deletes the rows of groups and partitions that no longer exist.
 pub fn remove_orphans() -> i64 {
     subscription::delete_rows_without_group("delivery") + partition::delete_rows_without_partition("delivery")
 }
 
-/// Deletes all deliveries of a group in a partition, after waiting for transactions that are changing them.
+/// Deletes all of a group's rows for one partition, after waiting for transactions that are changing them.
 pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
     loop {
         let found = of_partition(tables, gid, pid);
@@ -323,7 +322,7 @@ pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
         }
         for delivery in &found {
             if lock(tables, delivery, IfLocked::Wait) != Lock::Held {
-                // Read the rows again, because the replacement of this row must be locked before the later rows.
+                // Another transaction may have replaced this row. Start over, to keep the lock order.
                 break;
             }
             delete(tables, delivery);

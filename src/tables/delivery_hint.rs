@@ -3,8 +3,8 @@
 //!
 //! While an old snapshot blocks VACUUM, deleted delivery hints pile up in the index and slow scans down. To skip
 //! deleted delivery hints, each backend remembers where a group's live hints begin, and starts its next scan there.
-//! Skipping the start of the index is safe, because new delivery hints are not dated in the past. From time to time, a
-//! backend still scans all delivery hints of a group, because it could otherwise miss one after the clock was set back.
+//! Skipping the start of the index is safe, because new rows are not dated in the past. From time to time, a backend
+//! still scans all delivery hints of a group, because it could otherwise miss one after the clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
@@ -17,8 +17,8 @@ use std::collections::HashMap;
 
 /// When other sessions first see a new delivery hint, its `due_at` is at most this many microseconds in the past.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full scans of a group's delivery hints, in microseconds. The interval grows if full scans
-/// are slow, so that they take at most a twentieth of a backend's time.
+/// Minimum time between two full scans of a group's delivery hints, in microseconds. Slow full scans run less often, so
+/// that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
@@ -31,7 +31,7 @@ struct ScanStart {
 struct HintScan {
     gid: i64,
     started: i64,
-    /// The scan skips delivery hints with a time before `from`.
+    /// The earliest `due_at` that this scan reads.
     from: i64,
     start: ScanStart,
 }
@@ -86,12 +86,12 @@ pub fn forget_scan_starts() {
 pub struct Hint {
     pub tid: Tid,
     pub due_at: i64,
-    /// The partition's key, or a negative number if the delivery hint requests a sweep (see [`Hint::sweep_after`]).
+    /// The partition's key, or a negative number if pops must check a range of partitions (see [`Hint::sweep_after`]).
     pub pid: i64,
 }
 
 impl Hint {
-    /// If this delivery hint requests a sweep, returns the `pid` after which the sweep starts.
+    /// If this hint asks pops to check all partitions above some key, returns that key.
     pub fn sweep_after(&self) -> Option<i64> {
         (self.pid < 0).then(|| -1 - self.pid)
     }
@@ -103,8 +103,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // If `due_at` is now too far in the past, insert another delivery hint with the current time, because other
-        // backends' scans may skip the first.
+        // Other backends' scans may skip a row that is dated too far in the past, so in that case insert another one
+        // with the current time.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -113,7 +113,7 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     }
 }
 
-/// Writes a delivery hint that requests a sweep of the partitions whose `pid` is above `after`.
+/// Writes a delivery hint that makes the group's pops check all partitions with a key above `after`.
 pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
@@ -184,8 +184,8 @@ pub fn delete_orphans() -> i64 {
 /// A delivery hint whose time `due_at` has come, so the group may find messages now.
 pub struct DueHint {
     pub hint: Hint,
-    /// Set if another transaction is inserting or deleting the delivery hint. If `in_progress` is set, the caller may
-    /// follow the delivery hint, but must not delete it.
+    /// Set if another transaction is inserting or deleting the delivery hint. While the hint is being changed, the
+    /// caller may read its partition, but must not delete the hint.
     pub in_progress: Option<InProgress>,
     /// Whether other delivery hints of the group may be due, too.
     pub others_wait: bool,
@@ -206,7 +206,7 @@ pub fn each_due<E>(
     let mut limit = 8;
     let scan = HintScan::begin(gid);
     let mut from = (scan.from, i64::MIN);
-    // The group has no delivery hint with a time before `lowest`, and no transaction can still write one.
+    // The time before which the group has no delivery hints, and can get no new ones.
     let mut lowest = scan.started - MAX_WRITE_DELAY;
     let mut enough = false;
     let mut is_oldest = true;
@@ -252,7 +252,7 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the group's delivery hints that have been due since the time `since`.
+/// Returns the group's delivery hints that became due at or before the time `since`.
 pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
@@ -266,7 +266,7 @@ pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
 /// that the caller would have to look up without this function.
 ///
 /// The search can be slow while an old snapshot keeps VACUUM from removing deleted delivery hints. After two slow
-/// searches, this function stops searching for some time, and returns `gid` instead.
+/// searches, this function stops searching for some time, so the caller must check every group.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();

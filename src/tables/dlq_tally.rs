@@ -13,10 +13,10 @@ use crate::tables::dead_letter_record::Record;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
-/// Approximate number of unmerged rows at which a reader of the dead letter counts merges them.
+/// A query of the dead letter counts also merges their rows once about this many are unmerged.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 
-/// The number of dead letters with one kind and status.
+/// The number of dead letters with the same queue, group, error and status.
 pub struct Kind {
     pub kind: u128,
     pub status: String,

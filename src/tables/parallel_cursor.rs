@@ -19,8 +19,8 @@ thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
 }
 
-/// Returns whether the partition is parallel for this group. No partition is parallel for a group with conflation,
-/// because such a group gets only the newest message.
+/// Returns whether several consumers of the group may work on the partition at the same time. Always returns `false`
+/// for a group that gets only the newest message of each partition (conflation).
 pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
     queue.options.parallel.includes(&partition.name) && !group.conflation
 }
@@ -77,7 +77,7 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
 }
 
 /// Returns the state of the transaction that wrote a cursor row (running, committed or rolled back), and that row's
-/// TID. The argument `row` is the `seq` of the cursor row.
+/// TID. The argument `row` is the row's sequence number.
 pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];

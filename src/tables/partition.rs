@@ -49,7 +49,7 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     scan.forward().map(|row| from_row(&row))
 }
 
-/// Returns at most `limit` of the queue's partitions with a `pid` above `after`, in order of creation.
+/// Returns at most `limit` of the queue's partitions with a key above `after`, in order of creation.
 pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
@@ -134,8 +134,8 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 /// Returns the partition with this name, and creates it if it does not exist. If another transaction is creating the
 /// partition, waits until that transaction ends. The caller has called [`prevent_drop`].
 ///
-/// Invariant: the partitions of a queue are inserted in the order of their keys. A sweep reads partitions in order of
-/// `pid`, including uncommitted ones, so it cannot miss one that is being created.
+/// Invariant: the partitions of a queue are inserted in the order of their keys. A pop that checks all partitions in
+/// key order, including uncommitted ones, therefore cannot miss one that is being created.
 pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     loop {
         lock(Creation::PartitionKey(qid), IfLocked::Wait);
@@ -194,7 +194,7 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 /// locked.
 pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
     spi::as_owner(|client| {
-        // Ignore rows with a negative `pid`, which are delivery hints that request a sweep.
+        // Ignore negative partition keys, with which delivery hints refer to a whole range of partitions.
         let gone = format!(
             "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
               AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"

@@ -40,8 +40,7 @@ fn with_current<T>(tables: &Tables, f: impl FnOnce(&mut Cache) -> T) -> T {
     })
 }
 
-/// Stores a cache entry, unless this backend has received a cache invalidation since the caller read `generation`,
-/// because the entry could then be outdated.
+/// Stores a cache entry, unless an invalidation that arrived during the caller's lookup may have made it outdated.
 fn store_if_current(tables: &Tables, generation: u64, store: impl FnOnce(&mut Cache)) {
     with_current(tables, |cache| {
         if cache.generation == generation {

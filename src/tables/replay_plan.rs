@@ -75,7 +75,7 @@ pub fn next_at(tenant: Option<u128>) -> Option<i64> {
 }
 
 /// Returns the id of an approved replay plan that replays this dead letter to this destination, or `None` if there is
-/// no such plan. For a repair, `repair_hash` is the hash of the new payload.
+/// no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload.
 pub fn find_approval(
     dlq_id: u128,
     to_queue: Option<&str>,
@@ -193,7 +193,7 @@ fn read_json(statement: &str, args: &[DatumWithOid<'_>]) -> Value {
     json.into_iter().flatten().next().map_or(Value::Null, |json| json.0)
 }
 
-/// Returns the outcomes of a replay plan's canary, as JSON.
+/// Returns, as JSON, the outcomes of the first few messages, which a plan replays as a trial (the canary).
 pub fn canary(plan: &Plan) -> Value {
     read_json("SELECT queen.replay_canary($1, $2)", &[uuid(plan.id).into(), plan.canary.into()])
 }

@@ -106,7 +106,7 @@ pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
     scan.backward().map_or(-1, |row| row.int8(1))
 }
 
-/// Deletes a dropped partition's rows from the table `trimmed`.
+/// Deletes the rows that record how far retention has deleted the messages of a dropped partition.
 pub fn forget_trimmed(tables: &Tables, pid: i64) {
     let table = tables.trimmed().borrow();
     trimmed_rows(&table, pid).into_iter().for_each(|tid| table.delete(tid));
@@ -334,7 +334,7 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the partition's previous row in the table `trimmed`, because a concurrent scan may miss the new row.
+    // Keep the previous row with the highest deleted offset, because a concurrent scan may miss the new row.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

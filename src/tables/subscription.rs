@@ -43,11 +43,11 @@ pub struct Subscription {
     pub gid: i64,
     pub qid: i64,
     pub name: String,
-    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only registered
-    /// groups get delivery hints.
+    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only such groups
+    /// get delivery hints, which tell pops where to look for messages.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group uses conflation, which cannot change once the group is registered.
+    /// Whether the group gets only the newest message of each partition. Cannot change once `registered` is set.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -88,11 +88,11 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
 }
 
-/// Returns the consumer groups that need delivery hints for new messages of the queue. Includes groups that are still
-/// being created, because their creators cannot see this transaction's messages.
+/// Returns the consumer groups to which a push must announce new messages by writing delivery hints. Includes groups
+/// that are still being created, because their creators cannot see this transaction's messages.
 ///
-/// May miss a group while another transaction is replacing the group's row. A group that `for_hints` has missed still
-/// finds the messages in a later sweep.
+/// May miss a group while another transaction is replacing the group's row. A missed group still finds the messages
+/// later, when its pops check all partitions of the queue.
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
 }
@@ -124,7 +124,7 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
     found
 }
 
-/// Returns whether another transaction is creating or registering this group.
+/// Returns whether another transaction is creating this group or replacing its row, for example in [`register`].
 pub fn is_being_added(tables: &Tables, qid: i64, name: &str) -> bool {
     let table = tables.subscription().borrow();
     let mut scan =
@@ -167,7 +167,7 @@ pub struct NewSubscription {
 /// Creates a group. The caller has called [`lock_group`], and has checked that the group does not exist.
 ///
 /// For `Start::New`, takes the group's start time only after inserting the group's row. Every push after the start time
-/// must see the new group, or it would write no delivery hint and pops would miss its message.
+/// must see the new group, because a push announces its messages only to the groups that it sees.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -207,8 +207,8 @@ impl OtherColumns {
     }
 }
 
-/// Reads the row of a group, and locks it until the transaction ends. [`lock_group`] is not enough to protect the
-/// group's row, because automatic pausing does not take that lock.
+/// Reads the row of a group, and locks it until the transaction ends. [`lock_group`] is not enough, because queen does
+/// not take that lock when it pauses a group after too many dead letters.
 fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();

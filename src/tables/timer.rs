@@ -23,7 +23,7 @@ pub struct Timer {
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
-    /// The interface whose default options the queue gets if this message creates it.
+    /// The API (SQL or Queen MQ) whose default options apply if this message creates its queue.
     pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
@@ -129,9 +129,9 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. Searches the
-/// timers that are due up to `postponed_by` after the timestamp in the message id. Returns `false` if no message was
-/// deleted. If a running transaction has changed or deleted the scheduled message, waits until that transaction ends.
+/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. The message
+/// id contains the original due time, which limits the search. Returns `false` if no message was deleted. If a running
+/// transaction has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
     let statement =
