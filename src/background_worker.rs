@@ -115,8 +115,8 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     schedule::announce_worker(database);
     let started = Instant::now();
     loop {
-        // Postpone the database's next worker before doing any work. Postponing the worker afterwards could overwrite
-        // an earlier start time that a session has requested meanwhile.
+        // Postpone the database's next worker before doing any work, because postponing it later could overwrite an
+        // earlier start time that a session requests during the work.
         schedule::postpone(database);
         let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
         let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
@@ -133,7 +133,7 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
 
 /// Subscribes a consumer group to a queue, and commits. `Search::subscribe_in_worker` starts this worker, and waits for
 /// it. The worker needs a lock timeout, because the pop that waits for it may hold a lock that it needs. PostgreSQL
-/// does not detect a deadlock between a pop and its worker.
+/// cannot detect a deadlock in which a session waits for a worker to end.
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
@@ -145,8 +145,8 @@ pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
     });
 }
 
-/// Runs a short step of maintenance, and replays one batch of dead letters. Returns how long it takes until maintenance
-/// or a replay plan is due again.
+/// Runs a short step of maintenance, and replays one batch of dead letters. Returns the time until the next step of
+/// maintenance or the next batch of dead letters is due.
 fn work() -> Duration {
     let maintenance = maintenance::step();
     let replays = replay_plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));

@@ -36,8 +36,8 @@ macro_rules! sql_functions {
     ($($symbol:ident => $access:ident $body:path;)*) => {
         $(export!($symbol => $access $body);)*
 
-        /// Returns, as JSON, the arguments that each exported C symbol expects. Only a test declares this function in
-        /// SQL, and compares the result with `pg_proc`.
+        /// Returns, as JSON, the arguments that each exported C symbol expects. Only a test calls this function, to
+        /// compare the result with the SQL declarations in `pg_proc`.
         fn declared_arguments(call: &Call, _: NoArguments) -> Result<Datum> {
             let functions = BTreeMap::from([$((stringify!($symbol), arguments_of($body)),)*]);
             Ok(call.value(Value::Text(&serde_json::to_string(&functions).unwrap_or_default())))
