@@ -33,9 +33,6 @@ arguments! {
     }
 }
 
-/// Time to wait for a transaction that has dropped a group or queue to release its locks, in milliseconds.
-const LOCK_RELEASE_PAUSE_MS: i64 = 5;
-
 pub fn wait(call: &Call, args: WaitArguments<'_>) -> Result<Datum> {
     call.require_commits("queen.wait", "Call queen.wait as a statement of its own, outside a transaction block.")?;
     names::check_queue(args.queue)?;
@@ -108,9 +105,6 @@ pub(super) fn until_ready(
         for before in last_check.iter().filter(|before| before.has_group) {
             let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
             if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {
-                // A transaction that drops a group or queue wakes consumers just before it releases its locks, so wait
-                // briefly before popping.
-                Waiter::new(&[], group).sleep(LOCK_RELEASE_PAUSE_MS);
                 ready.push(WatchedQueue { needs_pop_now: true, ..before.clone() });
             }
         }

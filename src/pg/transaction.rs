@@ -295,8 +295,6 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
             with(|s| {
                 append_offers::finish(&s.written, true);
                 append_offers::wake_next(&s.partitions);
-                waiters::wake(&s.wake);
-                change_log::record(s.wake.iter().map(|(qid, _)| *qid));
                 if s.active {
                     schedule::committed(s.worker_due_at);
                 }
@@ -308,6 +306,7 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
             with(|s| {
                 restore(s);
                 s.flush_later = false;
+                s.wake.clear();
                 append_offers::finish(&s.written, false);
                 append_offers::wake_next(&s.partitions);
             });
@@ -317,11 +316,11 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     }
 }
 
-/// Resets the recorded [`State`] of the transaction, except `flush_later`, which [`on_release`] reads after PostgreSQL
-/// has released the locks.
+/// Resets the recorded [`State`] of the transaction, except the fields that [`on_release`] reads after PostgreSQL has
+/// released the locks.
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
-    with(|s| *s = State { flush_later: s.flush_later, ..State::default() });
+    with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
 
 /// Runs `work` with a snapshot when the transaction is about to end. Data that `work` writes counts as written by the
@@ -405,6 +404,10 @@ unsafe extern "C-unwind" fn on_release(
     if !is_top_level || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS {
         return;
     }
+    // Wake consumers only now, because their pops may need the locks that this transaction has held.
+    let changed_queues = with(|s| std::mem::take(&mut s.wake));
+    waiters::wake(&changed_queues);
+    change_log::record(changed_queues.iter().map(|(qid, _)| *qid));
     if with(|s| std::mem::take(&mut s.flush_later)) && is_commit {
         guarded(|| {
             // Wait until the commit record is on disk. Also wait for a synchronous standby, in case one was configured
