@@ -172,7 +172,8 @@ impl Drop for PublishedOffer<'_> {
 pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> Lock) -> Offer {
     let Some(s) = shared().filter(|_| payload.len() <= MAX_OFFERED_BYTES) else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
-    let (Some(head), slot) = (s.heads.get(n), s.slot(n)) else { return Offer::Wait };
+    let Some(head) = s.heads.get(n) else { return Offer::Wait };
+    let slot = s.slot(n);
     // SAFETY: this backend has no message in shared memory yet, so no other backend reads or writes its `Slot`.
     unsafe {
         *slot.id.get() = id;
