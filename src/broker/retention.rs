@@ -14,10 +14,12 @@ use crate::pg::table::Tables;
 use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
+use crate::tables::segment::Head;
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::{cursor, segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::transaction_hash;
+use std::cell::LazyCell;
 
 /// Maximum number of segments that one call of [`trim`] deletes from a partition.
 const MAX_SEGMENTS: usize = 10_000;
@@ -52,9 +54,7 @@ pub fn apply(
     let age = if o.retention_enabled { seconds(o.retention_seconds) } else { None };
     let completed = if o.retention_enabled { seconds(o.completed_retention_seconds) } else { None };
     let evict = seconds(o.max_wait_time_seconds);
-    // Messages that were stored before this time are deleted, even if consumers have not received them yet.
-    let any = age.into_iter().chain(evict).max();
-    if any.is_none() && completed.is_none() {
+    if age.is_none() && evict.is_none() && completed.is_none() {
         return Ok(None);
     }
     let groups = subscription::of_queue(tables, queue.qid);
@@ -63,8 +63,14 @@ pub fn apply(
             Some(_) => passed_by_all(tables, queue, &groups, &partition)?,
             None => None,
         };
-        if trim(tables, &partition, any, completed.zip(passed), removed)? == Content::Nothing
-            && empty_partition == EmptyPartition::Drop
+        let first_in_use = LazyCell::new(|| first_in_use(tables, queue, &groups, &partition));
+        let is_expired = |head: &Head| {
+            let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
+            is_older(evict)
+                || (is_older(completed) && passed.is_some_and(|passed| head.end <= passed))
+                || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
+        };
+        if trim(tables, &partition, is_expired, removed)? == Content::Nothing && empty_partition == EmptyPartition::Drop
         {
             drop_empty(tables, &groups, &partition);
         }
@@ -104,6 +110,19 @@ fn passed_by_all(
     Ok(lowest)
 }
 
+/// Returns the offset of a parallel partition's first message that is leased, or waits for a retry. Returns `None` if
+/// there is no such message.
+fn first_in_use(tables: &Tables, queue: &Queue, groups: &[Subscription], partition: &Partition) -> Option<i64> {
+    groups
+        .iter()
+        .filter(|group| is_parallel(queue, partition, group))
+        .filter_map(|group| ReceivedMessages::read(tables, group.gid, partition.pid))
+        .flat_map(|received| received.unsettled)
+        .filter(|delivery| delivery.due_at > clock::now())
+        .map(|delivery| delivery.first)
+        .min()
+}
+
 /// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
 /// still has a lease on messages that retention has deleted. The dropped partition's cursors and other per-group rows
 /// remain until [`super::maintenance`] deletes them.
@@ -134,8 +153,7 @@ enum Content {
 fn trim(
     tables: &Tables,
     partition: &Partition,
-    any: Option<i64>,
-    completed: Option<(i64, i64)>,
+    is_expired: impl Fn(&Head) -> bool,
     removed: &mut Removed,
 ) -> Result<Content> {
     let mut content = Content::Nothing;
@@ -143,9 +161,7 @@ fn trim(
     let mut ends: Vec<i64> = Vec::new();
     segment::heads(tables, partition.pid, |head| {
         content = Content::Messages;
-        let old = any.is_some_and(|t| head.created_at < t)
-            || completed.is_some_and(|(t, passed)| head.created_at < t && head.end <= passed);
-        if old && ends.len() < MAX_SEGMENTS {
+        if is_expired(head) && ends.len() < MAX_SEGMENTS {
             ends.push(head.base);
             upto = Some(head.end);
             true

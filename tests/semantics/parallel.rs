@@ -243,6 +243,51 @@ async fn retention_keeps_messages_that_are_not_settled() {
 }
 
 #[tokio::test]
+async fn retention_by_age_stops_at_a_message_that_is_leased_or_waits_for_a_retry() {
+    let db = with_messages("a").await;
+    for id in ["b", "c", "d"] {
+        db.push("q", id).await;
+    }
+    db.configure("q", r#"{"retentionSeconds": 5}"#).await;
+    let batch = db.pop(&format!("{POP}, batch => 3")).await;
+    db.ack(&batch, "a", "completed").await;
+    db.run(&format!("SELECT queen.nack('{}', 'c', delay => '1 hour')", batch.lease)).await;
+    db.age("q", 10).await;
+    let kept = async || {
+        db.run("SELECT queen.maintain()").await;
+        db.stored_ids("q").await
+    };
+    assert_eq!(kept().await, "b c d");
+    db.ack(&batch, "b", "completed").await;
+    assert_eq!(kept().await, "c d");
+    db.configure("q", r#"{"maxWaitTimeSeconds": 5}"#).await;
+    assert_eq!(kept().await, "");
+}
+
+#[tokio::test]
+async fn ack_lease_completes_ordered_and_parallel_partitions_in_any_order() {
+    for partitions in [["Default", "x", "y"], ["x", "Default", "y"], ["x", "y", "Default"]] {
+        let db = Db::new().await;
+        db.configure("q", r#"{"parallel": "default"}"#).await;
+        for partition in partitions {
+            db.push_to("q", partition, "a").await;
+        }
+        let batch = db.pop(&format!("{POP}, batch => 9, max_partitions => 0")).await;
+        assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "3");
+    }
+}
+
+#[tokio::test]
+async fn ack_lease_completes_a_lease_whose_partition_has_become_parallel() {
+    let db = Db::new().await;
+    db.push("q", "a b c").await;
+    let leased = db.pop(&format!("{POP}, batch => 2")).await;
+    db.configure("q", PARALLEL).await;
+    assert_eq!(db.session().await.pop(POP).await.ids, "c");
+    assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", leased.lease)).await, "2");
+}
+
+#[tokio::test]
 async fn a_consumer_can_say_when_a_message_is_delivered_again() {
     for parallel in ["none", "default"] {
         let db = Db::new().await;
