@@ -171,9 +171,11 @@ fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
 
-/// Returns whether messages, committed or not, follow the cursor.
+/// Returns whether messages, committed or not, follow the cursor. May also return `true` for messages that were rolled
+/// back, which only costs an unnecessary delivery hint.
 fn has_rest(tables: &Tables, cursor: &Cursor) -> bool {
-    segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
+    segment::has_seen_after(cursor.pid, cursor.committed)
+        || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
 }
 
 /// Moves a group's delivery hint for a partition to `time`, because the next message there is delayed until `time`.

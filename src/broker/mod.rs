@@ -18,6 +18,7 @@ pub mod drop_queue;
 pub mod encryption;
 pub mod find_message;
 pub mod group_lag;
+pub mod last_lease;
 pub mod lease;
 pub mod maintenance;
 pub mod matching_queues;

@@ -4,6 +4,7 @@
 pub mod parallel;
 
 use crate::broker::dead_letter::{self, Failure, Found};
+use crate::broker::last_lease::{self, LeasedFrom};
 use crate::broker::{delivery_hints, find_message, segment_cache};
 use crate::error::{Error, Result};
 use crate::pg::row::IfLocked;
@@ -166,8 +167,14 @@ pub fn reach(tables: &Tables, tenant: u128, partition_id: u128, group: &str) -> 
 
 /// Completes all messages of a lease. Returns the number of completed messages, or 0 if the lease has ended.
 pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+    let leased_from = last_lease::partitions_of(lease);
+    let cursors = match leased_from {
+        LeasedFrom::OneOrdered { gid, pid } => vec![(gid, pid)],
+        LeasedFrom::OnlyParallel => Vec::new(),
+        LeasedFrom::Any => cursor::of_lease(tables, lease),
+    };
     let mut completed = 0;
-    for (gid, pid) in cursor::of_lease(tables, lease) {
+    for (gid, pid) in cursors {
         let Some(held) = held(tables, tenant, lease, gid, pid)? else { continue };
         let end = held.cursor.lease.as_ref().map_or(held.cursor.committed, |l| l.batch_end);
         completed += end - held.cursor.committed;
@@ -175,7 +182,11 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         let item = Acknowledgment { position: Position::Offset(end), status: Status::Completed };
         consumer.settle(held.cursor, Some(lease), &[item], None, None, |_| Reported::default())?;
     }
-    Ok(completed + parallel::complete_lease(tables, tenant, lease)?)
+    // If the lease was not found in its ordered partition, the partition may have become parallel since the pop.
+    if completed == 0 || leased_from == LeasedFrom::Any {
+        completed += parallel::complete_lease(tables, tenant, lease)?;
+    }
+    Ok(completed)
 }
 
 /// A consumer group's cursor (its position and lease in a partition), which this transaction has locked.
@@ -285,7 +296,8 @@ impl Consumer<'_> {
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
         if before.hinted_at().is_some() && cursor.lease.is_none() {
-            transaction::wake_consumers(self.queue.qid);
+            // Wake only one consumer, because only one can lease the partition.
+            transaction::wake_some_consumers(self.queue.qid, 1);
         }
         Ok(results)
     }

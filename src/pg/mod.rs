@@ -29,5 +29,6 @@ pub mod table_layout;
 mod table_writer;
 pub mod timestamp;
 pub mod transaction;
+pub mod unique_row;
 pub mod waiters;
 pub mod worker;

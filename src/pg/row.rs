@@ -7,6 +7,11 @@ use pgrx::pg_sys::{self, Datum};
 /// The physical position of a row.
 pub type Tid = pg_sys::ItemPointerData;
 
+/// Returns the number of the page that contains the row at `tid`.
+pub(super) fn block_of(tid: Tid) -> pg_sys::BlockNumber {
+    u32::from(tid.ip_blkid.bi_hi) << 16 | u32::from(tid.ip_blkid.bi_lo)
+}
+
 /// What to do if another transaction holds the requested lock: wait for it, or return without the lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfLocked {

@@ -4,7 +4,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::datum::{RowBuffer, Value};
-use crate::pg::row::{IfLocked, Lock, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Strength, Tid, block_of};
 use crate::pg::scan_state::ScanState;
 use crate::pg::table_layout::{LAYOUTS, Layout};
 use crate::pg::table_writer::{Insertion, TableWriter, has_row_triggers};
@@ -241,9 +241,8 @@ impl Page {
     /// # Safety
     /// `rel` must be open, and must have the page that `tid` names.
     unsafe fn pin(rel: pg_sys::Relation, tid: Tid) -> Page {
-        let block = u32::from(tid.ip_blkid.bi_hi) << 16 | u32::from(tid.ip_blkid.bi_lo);
         // SAFETY: the caller guarantees an open relation and an existing page.
-        Page(unsafe { pg_sys::ReadBuffer(rel, block) })
+        Page(unsafe { pg_sys::ReadBuffer(rel, block_of(tid)) })
     }
 
     /// Returns the maximum size of a new row that still fits on this page, in bytes.

@@ -6,6 +6,7 @@ use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
+use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use crate::tables::{queue, segment, transaction_id};
 use queen_core::id::partition_id;
@@ -39,14 +40,12 @@ pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Partition> {
 
 pub fn by_pid(tables: &Tables, pid: i64) -> Option<Partition> {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(1, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
-    scan.forward().map(|row| from_row(&row))
+    table.find_unique(1, &[KeyColumn::Int8(0, pid)], from_row)
 }
 
 pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     let table = tables.partition().borrow();
-    let mut scan = table.scan(2, &[eq(1, Value::Uuid(id))], Visibility::CommittedNow);
-    scan.forward().map(|row| from_row(&row))
+    table.find_unique(2, &[KeyColumn::Uuid(3, id)], from_row)
 }
 
 /// Returns at most `limit` of the queue's partitions with a key above `after`, in order of creation.

@@ -8,6 +8,7 @@ use crate::pg::invalidation::{list_changed, queue_generation, queues_changed};
 use crate::pg::row::{IfLocked, Lock, Row, Strength};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
+use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use crate::settings;
 use queen_core::options::{Interface, Mode, QueueOptions};
@@ -64,7 +65,7 @@ fn from_row(row: &Row<'_>) -> Result<Queue> {
 /// Returns the queue with this name, or `None` if it does not exist.
 pub fn find(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
-    table.find(0, &[eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name))], from_row).transpose()
+    table.find_unique(0, &[KeyColumn::Uuid(1, tenant), KeyColumn::Text(2, name)], from_row).transpose()
 }
 
 /// Returns the queue with this name, faster than [`find`]. May return `None` for a queue that another session has
@@ -92,7 +93,7 @@ pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Q
 
 pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
     let table = tables.queue().borrow();
-    table.find(1, &[eq(1, Value::Int8(qid))], from_row).transpose()
+    table.find_unique(1, &[KeyColumn::Int8(0, qid)], from_row).transpose()
 }
 
 /// Returns the first queue key that is equal to or greater than `qid`, among the queues of all tenants.

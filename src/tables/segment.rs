@@ -99,6 +99,12 @@ pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
     }
 }
 
+/// Returns whether this backend has seen a segment that begins after `offset`, without reading the table. The segment
+/// may have been uncommitted.
+pub fn has_seen_after(pid: i64, offset: i64) -> bool {
+    LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
+}
+
 /// Returns the highest offset that retention has deleted, or -1 if retention has deleted nothing.
 pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
     let table = tables.trimmed().borrow();

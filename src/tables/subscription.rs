@@ -7,6 +7,7 @@ use crate::pg::invalidation::list_changed;
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
+use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use queen_core::segment::transaction_hash;
 use std::collections::HashMap;
@@ -67,12 +68,12 @@ fn from_row(row: &Row<'_>) -> Subscription {
 
 pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find(0, &[eq(1, Value::Int8(qid)), eq(2, Value::Text(name))], from_row)
+    table.find_unique(0, &[KeyColumn::Int8(1, qid), KeyColumn::Text(2, name)], from_row)
 }
 
 pub fn by_gid(tables: &Tables, gid: i64) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find(1, &[eq(1, Value::Int8(gid))], from_row)
+    table.find_unique(1, &[KeyColumn::Int8(0, gid)], from_row)
 }
 
 pub fn is_known(tables: &Tables, gid: i64) -> bool {

@@ -291,6 +291,32 @@ async fn commit_of_one_message_wakes_one_consumer_of_each_group() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn acknowledgment_of_an_ordered_partition_wakes_one_consumer_of_each_group() {
+    let s = sessions(9).await;
+    let acks = 400;
+    s[0].run(&format!("SELECT count(queen.push('q', '1', 'p')) FROM generate_series(0, {acks})")).await;
+    let mut lease = s[0].one("SELECT lease_id FROM queen.pop('q', 'g')").await;
+    let mut waiting = Vec::new();
+    for session in &s[1..] {
+        waiting.push(session.start(&call(LONG_TIMEOUT)));
+        wait_until_asleep(&s[0], session.pid).await;
+    }
+    let all = || s[1..].iter().map(|session| count_sleeps(session.pid)).sum::<u64>();
+    let before = all();
+    for _ in 0..acks {
+        // The woken consumers go on waiting, because the same transaction leases the partition again.
+        s[0].run(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await;
+        lease = s[0].one("SELECT lease_id FROM queen.pop('q', 'g'); COMMIT").await;
+    }
+    let woken = all() - before;
+    assert!(woken < 3 * acks, "{woken} times for {acks} acknowledgments");
+    s[0].run(&format!("SELECT queen.release('{lease}')")).await;
+    for waiter in waiting {
+        assert_eq!(waiter.result().await, vec![vec![Some("t".to_owned())]]);
+    }
+}
+
 // Each waiter has a slot in shared memory. If a terminated waiter did not free its slot, every commit would wake the
 // slot's next owner.
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@ mod parallel;
 mod undeliverable;
 
 use crate::broker::delivery_hints::{self, IfLeased, WINDOW_FULL, due_at};
+use crate::broker::last_lease::{self, LeasedFrom};
 use crate::broker::progress::start_of;
 use crate::broker::segment_cache::{self, ClaimedSegment};
 use crate::error::Result;
@@ -228,6 +229,7 @@ impl Claiming<'_> {
             cursor.committed = leased_after;
             let expires_at = now + i64::from(seconds) * 1_000_000;
             let id = request.lease(group.gid, partition.pid, now);
+            last_lease::record(id, LeasedFrom::OneOrdered { gid: group.gid, pid: partition.pid });
             cursor.lease = Some(Lease { id, batch_end: last, expires_at });
             Some(id)
         };
@@ -264,7 +266,7 @@ impl Claiming<'_> {
         loop {
             let from = (cursor.committed + 1).max(trimmed + 1);
             let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
-            let reader = PartitionReader { tables, pid: partition.pid, from, now, delay };
+            let reader = PartitionReader { tables, pid: partition.pid, from, trimmed, now, delay };
             let mut found = match if group.conflation { reader.newest(request)? } else { reader.in_order(request)? } {
                 Deliverable::Messages(found) => found,
                 nothing => return Ok(nothing),
@@ -307,6 +309,8 @@ struct PartitionReader<'a> {
     pid: i64,
     /// Offset of the first stored message that the group still has to process.
     from: i64,
+    /// The highest offset that retention has deleted.
+    trimmed: i64,
     now: i64,
     /// The queue's delay for new messages, in microseconds.
     delay: i64,
@@ -335,12 +339,18 @@ enum Deliverable {
 impl PartitionReader<'_> {
     /// Reads whole segments in order, until there are enough messages for the request.
     fn in_order(&self, request: &ClaimRequest) -> Result<Deliverable> {
-        let PartitionReader { tables, pid, from, now, delay } = *self;
+        let PartitionReader { tables, pid, from, trimmed, now, delay } = *self;
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let mut bytes = 0;
         let mut later = None;
         let mut cut = i64::MAX;
-        segment::walk_heads(tables, pid, from, from.saturating_add(request.messages - 1), |head, load| {
+        // If the segment with the first message is cached, start at its first offset, which saves two index scans.
+        let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
+        segment::walk_heads(tables, pid, start, from.saturating_add(request.messages - 1), |head, load| {
+            // The cached offset can be too low if the extension was dropped and created again.
+            if head.end < from {
+                return Ok(true);
+            }
             let visible = head.created_at + delay;
             // If the queue has no delay, deliver even a segment that is dated in the future because the clock was set
             // back.
@@ -396,7 +406,7 @@ impl PartitionReader<'_> {
     /// Reads only the newest message that can be delivered, for a group with the setting `conflation`. Offsets are
     /// assigned in the order of commits, so no older message can appear later.
     fn newest(&self, request: &ClaimRequest) -> Result<Deliverable> {
-        let PartitionReader { tables, pid, from, now, delay } = *self;
+        let PartitionReader { tables, pid, from, now, delay, .. } = *self;
         let tail = segment::tail(tables, pid, Visibility::CommittedNow);
         let Some(oldest) = tail.written_at.and_then(|_| segment::at_or_before(tables, pid, from)) else {
             return Ok(Deliverable::Nothing);

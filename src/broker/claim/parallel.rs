@@ -8,6 +8,7 @@
 
 use super::{Batch, Claim, ClaimRequest, Claiming, Deliverable, FiledCount, FoundBy, Messages, start_of};
 use crate::broker::delivery_hints;
+use crate::broker::last_lease::{self, LeasedFrom};
 use crate::error::Result;
 use crate::pg::advisory_lock::{Creation, lock, share, unlock, unlock_shared};
 use crate::pg::index_scan::Visibility;
@@ -303,7 +304,8 @@ impl<'a> ParallelPop<'a> {
         let Messages { segments, bytes, first, last, .. } = found;
         let attempt = state.attempts.saturating_add(1);
         let lease = (!request.auto_ack).then(|| request.lease(group.gid, partition.pid, self.now));
-        if lease.is_some() {
+        if let Some(id) = lease {
+            last_lease::record(id, LeasedFrom::OnlyParallel);
             let seconds = request.lease_seconds.unwrap_or(queue.options.lease_time);
             let due_at = self.now + i64::from(seconds) * 1_000_000;
             delivery::insert(tables, &Delivery { due_at, first, last, lease, attempts: attempt, ..state.clone() });

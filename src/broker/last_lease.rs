@@ -1,0 +1,32 @@
+//! Remembers in which kind of partitions this session has last leased messages. Most consumers acknowledge through the
+//! session that has popped, which then does not have to search all kinds of partitions for the lease.
+
+use std::cell::Cell;
+
+/// The partitions to which the messages of a lease belonged when they were popped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum LeasedFrom {
+    OneOrdered {
+        gid: i64,
+        pid: i64,
+    },
+    OnlyParallel,
+    /// The lease may contain messages of any partitions.
+    Any,
+}
+
+thread_local! {
+    static LAST_LEASE: Cell<(u128, LeasedFrom)> = const { Cell::new((0, LeasedFrom::Any)) };
+}
+
+/// Records that a pop has added messages of a partition to a lease.
+pub fn record(lease: u128, partition: LeasedFrom) {
+    let (last, so_far) = LAST_LEASE.get();
+    LAST_LEASE.set((lease, if last != lease || so_far == partition { partition } else { LeasedFrom::Any }));
+}
+
+/// Returns where the messages of a lease are, or [`LeasedFrom::Any`] if it is not the session's last lease.
+pub fn partitions_of(lease: u128) -> LeasedFrom {
+    let (last, partitions) = LAST_LEASE.get();
+    if last == lease { partitions } else { LeasedFrom::Any }
+}
