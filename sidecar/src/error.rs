@@ -1,9 +1,11 @@
 //! Converts errors to an HTTP status and a JSON body.
 
+use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use queen_core::ErrorKind;
 use serde_json::{Value, json};
+use std::fmt::Display;
 
 /// The error code that tells a client to retry because the sidecar is short of memory.
 const NO_MEMORY: &str = "no_room";
@@ -22,27 +24,22 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub fn new(status: StatusCode, error: impl Into<String>) -> Problem {
-        Problem { status, body: json!({ "error": error.into() }) }
+    pub fn new(status: StatusCode, error: impl Display) -> Problem {
+        Problem { status, body: json!({ "error": error.to_string() }) }
     }
 
-    pub fn bad_request(error: impl Into<String>) -> Problem {
+    pub fn bad_request(error: impl Display) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, error)
     }
 
-    pub fn bad_body(detail: impl std::fmt::Display) -> Problem {
+    pub fn bad_body(detail: impl Display) -> Problem {
         Problem::bad_request(format!("bad body: {detail}"))
-    }
-
-    pub fn no_such_route() -> Problem {
-        Problem::new(StatusCode::NOT_FOUND, "Not Found").with_code("no_such_route")
     }
 
     /// Replaces the JSON body of the error response by `body`, which must have the key `error`.
     #[must_use]
-    pub fn with_body(mut self, body: Value) -> Problem {
-        self.body = body;
-        self
+    pub fn with_body(self, body: Value) -> Problem {
+        Problem { body, ..self }
     }
 
     /// Adds the error's code to the body, so that programs can recognise the error.
@@ -64,14 +61,9 @@ pub struct ErrorText(pub String);
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let text = ErrorText(self.text().to_owned());
-        let should_retry = self.body.get("code").is_some_and(|code| code == NO_MEMORY);
-        let mut response =
-            (self.status, [(header::CONTENT_TYPE, "application/json")], self.body.to_string()).into_response();
-        if should_retry {
-            response.headers_mut().insert(header::RETRY_AFTER, NO_MEMORY_RETRY_SECONDS.into());
-        }
-        response.extensions_mut().insert(text);
-        response
+        let retry = (self.body["code"] == NO_MEMORY).then_some([(header::RETRY_AFTER, NO_MEMORY_RETRY_SECONDS)]);
+        let content_type = [(header::CONTENT_TYPE, "application/json")];
+        (self.status, content_type, retry, Extension(text), self.body.to_string()).into_response()
     }
 }
 
@@ -124,23 +116,15 @@ impl CallError {
         let CallError::Refused { state, .. } = self else { return None };
         ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state)
     }
-
-    /// Returns the machine-readable `code` for the error response, if this error has one.
-    pub fn code(&self) -> Option<&'static str> {
-        match self {
-            CallError::NoMemory => Some(NO_MEMORY),
-            CallError::TooLarge { .. } => Some("too_large"),
-            _ => None,
-        }
-    }
 }
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let problem = Problem::new(error.status(), error.to_string());
-        match error.code() {
-            Some(code) => problem.with_code(code),
-            None => problem,
+        match error {
+            CallError::NoMemory => problem.with_code(NO_MEMORY),
+            CallError::TooLarge { .. } => problem.with_code("too_large"),
+            _ => problem,
         }
     }
 }

@@ -5,10 +5,7 @@ use crate::batching::Ack;
 use crate::error::Problem;
 use crate::http::json_body;
 use crate::metrics::Operation;
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
 use bytes::Bytes;
 use queen_core::{names, payload};
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,17 +13,13 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The consumer group for clients that name none.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/ack", post(one)).route("/api/v1/ack/batch", post(batch))
-}
-
-async fn one(context: Context, body: Bytes) -> HandlerResult {
+pub async fn one(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
     let [group] = json_body::object(text, &["consumerGroup"])?;
     ack(&context, group, &format!("[{text}]")).await
 }
 
-async fn batch(context: Context, body: Bytes) -> HandlerResult {
+pub async fn batch(context: Context, body: Bytes) -> HandlerResult {
     let [group, acks] = json_body::object(json_body::text(&body)?, &["consumerGroup", "acknowledgments"])?;
     ack(&context, group, acks.unwrap_or("[]")).await
 }

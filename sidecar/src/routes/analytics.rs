@@ -1,7 +1,7 @@
 //! `/api/v1/analytics/…`: data for dashboards.
 
 use super::activity::{Activity, counts, merge, queue_point, round};
-use super::context::{Context, HandlerResult, listing, ok};
+use super::context::{Context, HandlerResult, ok};
 use super::counts::{self, sum};
 use crate::database::Statement;
 use crate::error::Problem;
@@ -10,28 +10,10 @@ use crate::metrics::minutes::Minute;
 use crate::metrics::process;
 use crate::metrics::tally::Tally;
 use crate::samples::{LAST_WRITTEN, MAX_PARTITIONS, RECENT_HISTORY};
-use crate::state::Shared;
 use crate::timestamps;
-use axum::Router;
 use axum::response::Response;
-use axum::routing::get;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/analytics/system-metrics", get(system))
-        .route("/api/v1/analytics/worker-metrics", get(workers))
-        .route("/api/v1/analytics/queue-lag", get(lag))
-        .route("/api/v1/analytics/queue-ops", get(ops))
-        .route("/api/v1/analytics/queue-parked-replicas", get(parked))
-        .route("/api/v1/analytics/retention", get(retention))
-        .route("/api/v1/analytics/workload", get(workload))
-        .route("/api/v1/analytics/dlq-signatures", get(dlq_signatures))
-        .route("/api/v1/analytics/partition-liveness", get(partition_liveness))
-        .route("/api/v1/analytics/history", get(history))
-        .route("/api/v1/analytics/postgres-stats", listing(POSTGRES_STATS))
-}
 
 const HISTORY: Statement = "SELECT queen.history($1, $2, $3::text::timestamptz, $4::text::timestamptz)::text";
 const DLQ_SIGNATURES: Statement = include_str!("../../sql/dlq_signatures.sql");
@@ -46,7 +28,7 @@ const MAX_QUEUES: usize = 1000;
 
 /// Responds with the current load of this process. The sidecar measures its load only once, so it reports the same
 /// value as average, minimum and maximum.
-async fn system(context: Context) -> Response {
+pub async fn system(context: Context) -> Response {
     let stat = |value: u64| json!({ "avg": value, "min": value, "max": value, "last": value });
     let (size, idle, _) = context.app.database.pool_status();
     let (user, system) = process::cpu_micros();
@@ -74,7 +56,7 @@ async fn system(context: Context) -> Response {
 
 /// Responds with the history of message counts from [`crate::background_tasks::record_counts`]. The history is cached
 /// unless the request sets `from` or `to`, because every open console polls it.
-async fn history(context: Context) -> HandlerResult {
+pub async fn history(context: Context) -> HandlerResult {
     let [queue, group, from, to] = ["queue", "group", "from", "to"].map(|name| context.text(name));
     if from.is_some() || to.is_some() {
         return context.query(HISTORY, &[&queue, &group, &from, &to]).await;
@@ -84,7 +66,7 @@ async fn history(context: Context) -> HandlerResult {
     Ok(ok(&context.app.samples.get(context.caller.tenant, RECENT_HISTORY, &params).await?.result))
 }
 
-async fn workers(context: Context) -> Response {
+pub async fn workers(context: Context) -> Response {
     let activity = Activity::of(&context);
     let mut queues = BTreeMap::<&str, Tally>::new();
     for (queue, tally) in activity.minutes.iter().flat_map(|minute| &minute.queues).filter(|(name, _)| !name.is_empty())
@@ -122,19 +104,19 @@ fn queue_series(context: &Context, activity: &Activity, is_shown: fn(&Tally) -> 
     queues.map(|(minute, (queue, tally))| queue_point(minute, queue, tally, &hostname)).collect()
 }
 
-async fn lag(context: Context) -> Response {
+pub async fn lag(context: Context) -> Response {
     let activity = Activity::of(&context);
     ok(&queue_series(&context, &activity, |tally| tally.pop_messages > 0).into())
 }
 
-async fn ops(context: Context) -> Response {
+pub async fn ops(context: Context) -> Response {
     let activity = Activity::of(&context);
     let series = queue_series(&context, &activity, |_| true);
     let queues: BTreeSet<&str> = series.iter().filter_map(|row| row["queueName"].as_str()).collect();
     ok(&activity.describe(json!({ "series": series, "queues": queues })))
 }
 
-async fn parked(context: Context) -> Response {
+pub async fn parked(context: Context) -> Response {
     let activity = Activity::of(&context);
     let series = queue_series(&context, &activity, |tally| tally.parked > 0);
     let replicas = json!([{ "hostname": process::hostname(), "workerId": 0 }]);
@@ -142,7 +124,7 @@ async fn parked(context: Context) -> Response {
 }
 
 /// Responds with empty retention statistics, because queen does not record what retention deletes.
-async fn retention(context: Context) -> HandlerResult {
+pub async fn retention(context: Context) -> HandlerResult {
     group_by(&context)?;
     let totals = json!({
         "retentionMsgs": 0, "completedRetentionMsgs": 0, "evictionMsgs": 0, "totalMsgs": 0, "eventCount": 0,
@@ -159,7 +141,7 @@ fn group_by(context: &Context) -> Result<&str, Problem> {
 }
 
 /// Responds with throughput and message counts, grouped by queue, `namespace` or `task`.
-async fn workload(context: Context) -> HandlerResult {
+pub async fn workload(context: Context) -> HandlerResult {
     let group_by = group_by(&context)?;
     let activity = Activity::of(&context);
     let sample = counts::all(&context).await?;
@@ -223,12 +205,16 @@ fn workload_row(key: &str, minutes: &[Minute], queues: &[&Value]) -> Value {
     })
 }
 
-async fn dlq_signatures(context: Context) -> HandlerResult {
+pub async fn postgres_stats(context: Context) -> HandlerResult {
+    context.query(POSTGRES_STATS, &[]).await
+}
+
+pub async fn dlq_signatures(context: Context) -> HandlerResult {
     let queue = context.text("queue").ok_or_else(|| Problem::bad_request("queue required"))?;
     context.query(DLQ_SIGNATURES, &[&queue, &context.text("consumerGroup")]).await
 }
 
-async fn partition_liveness(context: Context) -> HandlerResult {
+pub async fn partition_liveness(context: Context) -> HandlerResult {
     let limit = context.number::<usize>("limit").ok().flatten().unwrap_or(100).clamp(1, MAX_PARTITIONS);
     let queue = context.text("queue");
     let sample = context.app.samples.get(context.caller.tenant, LAST_WRITTEN, std::slice::from_ref(&queue)).await?;

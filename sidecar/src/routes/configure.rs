@@ -4,10 +4,7 @@ use super::context::{Context, HandlerResult, ok};
 use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
 use bytes::Bytes;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
 use serde_json::{Map, Value, json};
@@ -21,11 +18,7 @@ const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue =
 /// Maximum size of a configure request, in bytes. Parsed JSON needs twelve times as much memory as its text.
 const MAX_BYTES: usize = 1 << 20;
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/configure", post(configure))
-}
-
-async fn configure(context: Context, body: Bytes) -> HandlerResult {
+pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
     if text.len() > MAX_BYTES {
         return Err(Problem::bad_body(format!("the body has more than {MAX_BYTES} bytes")));

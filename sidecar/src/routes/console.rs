@@ -1,14 +1,11 @@
 //! `/console…` and `/`: the web console. `make console` builds the console's files, which are embedded in the sidecar's
 //! binary.
 
-use crate::state::Shared;
-use axum::Router;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY,
 };
 use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -27,14 +24,6 @@ const SHELL: &str = "index.html";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/", get(respond))
-        .route("/console", get(respond))
-        .route("/console/", get(respond))
-        .route("/console/{*path}", get(respond))
-}
 
 /// The version of queen and of the console's files. The console offers to reload itself when the sidecar's version
 /// changes.
@@ -62,7 +51,7 @@ fn shell() -> &'static str {
     FILES.get_file(SHELL).and_then(|file| file.contents_utf8()).unwrap_or_default()
 }
 
-async fn respond(uri: Uri, headers: HeaderMap) -> Response {
+pub async fn respond(uri: Uri, headers: HeaderMap) -> Response {
     let name = uri.path().strip_prefix(FOLDER).unwrap_or_default();
     let (cache, content_type, encoding, body) = match FILES.get_file(name) {
         Some(file) if name != SHELL => {

@@ -1,32 +1,17 @@
 //! `/api/v1/consumer-groups…`
 
-use super::context::{Context, HandlerResult, ok};
+use super::activity::merge;
+use super::context::{Context, HandlerResult, Params, ok};
 use super::counts::{self, Range};
 use crate::database::Statement;
 use crate::database::dead_letters::{GROUP, PAUSE_GROUP, RESUME_GROUP};
 use crate::error::Problem;
 use crate::http::json_body;
 use crate::samples::MAX_PARTITIONS;
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode};
-use axum::routing::{delete, get, post};
 use bytes::Bytes;
-use serde_json::{Value, json};
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/consumer-groups", get(list))
-        .route("/api/v1/consumer-groups/lagging", get(lagging))
-        .route("/api/v1/consumer-groups/{group}", get(one).delete(drop_everywhere))
-        .route("/api/v1/consumer-groups/{group}/subscription", post(subscription))
-        .route("/api/v1/consumer-groups/{group}/queues/{queue}", delete(drop_in_queue))
-        .route("/api/v1/consumer-groups/{group}/queues/{queue}/seek", post(seek_queue))
-        .route("/api/v1/consumer-groups/{group}/queues/{queue}/pause", post(pause))
-        .route("/api/v1/consumer-groups/{group}/queues/{queue}/resume", post(resume))
-        .route("/api/v1/consumer-groups/{group}/queues/{queue}/partitions/{partition}/seek", post(seek_partition))
-}
+use serde_json::json;
 
 const LAGGING: Statement = include_str!("../../sql/lagging.sql");
 const ONE: Statement = include_str!("../../sql/consumer_group.sql");
@@ -43,11 +28,11 @@ const MORE: &str = "x-queen-more";
 /// Default value of the query parameter `minLagSeconds`.
 const MIN_LAG_SECONDS: f64 = 3600.0;
 
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     Ok(ok(&counts::all(&context).await?.result["groups"]))
 }
 
-async fn lagging(context: Context) -> HandlerResult {
+pub async fn lagging(context: Context) -> HandlerResult {
     let min_lag = context.number::<f64>("minLagSeconds").ok().flatten().filter(|seconds| seconds.is_finite());
     let min_lag = Some(min_lag.unwrap_or(MIN_LAG_SECONDS).to_string());
     let sample = context.app.samples.get(context.caller.tenant, LAGGING, &[min_lag]).await?;
@@ -59,30 +44,26 @@ async fn lagging(context: Context) -> HandlerResult {
     Ok(response)
 }
 
-async fn one(context: Context, Path(group): Path<String>) -> HandlerResult {
+pub async fn one(context: Context, Path(group): Path<String>) -> HandlerResult {
     let Range { after, limit } = Range::of(&context);
     context.query(ONE, &[&group, &context.text("queue"), &after, &limit]).await
 }
 
-async fn drop_everywhere(context: Context, Path(group): Path<String>) -> HandlerResult {
-    Ok(ok(&drop(&context, &group, None).await?))
-}
-
-async fn drop_in_queue(context: Context, Path((group, queue)): Path<(String, String)>) -> HandlerResult {
-    let mut body = drop(&context, &group, Some(&queue)).await?;
-    body["queueName"] = queue.into();
+/// Drops a consumer group in one queue or, if the path names no queue, in all queues.
+pub async fn remove(context: Context, Path(path): Path<Params>) -> HandlerResult {
+    let [group, queue] = ["group", "queue"].map(|name| path.get(name));
+    let with_subscription = context.flag("deleteMetadata")?.unwrap_or(true);
+    let partitions = context.change(DROP, &[&group, &queue, &with_subscription]).await?;
+    let mut body = json!({
+        "success": true, "consumerGroup": group, "deletedPartitions": partitions, "metadataDeleted": with_subscription,
+    });
+    if queue.is_some() {
+        body["queueName"] = json!(queue);
+    }
     Ok(ok(&body))
 }
 
-async fn drop(context: &Context, group: &str, queue: Option<&str>) -> Result<Value, Problem> {
-    let with_subscription = context.flag("deleteMetadata")?.unwrap_or(true);
-    let partitions = context.change(DROP, &[&group, &queue, &with_subscription]).await?;
-    Ok(json!({
-        "success": true, "consumerGroup": group, "deletedPartitions": partitions, "metadataDeleted": with_subscription,
-    }))
-}
-
-async fn subscription(context: Context, Path(group): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn subscription(context: Context, Path(group): Path<String>, body: Bytes) -> HandlerResult {
     let [time] = json_body::optional_object(&body, &["subscriptionTimestamp"])?;
     let time = json_body::string(time, "subscriptionTimestamp")?.filter(|time| !time.is_empty());
     let time = time.ok_or_else(|| Problem::bad_request("subscriptionTimestamp is required"))?;
@@ -96,16 +77,6 @@ enum Position {
     Time(String),
 }
 
-impl Position {
-    /// Returns the arguments `to_end` and `to_timestamp` of `queen.seek`.
-    fn arguments(self) -> (Option<bool>, Option<String>) {
-        match self {
-            Position::End => (Some(true), None),
-            Position::Time(time) => (None, Some(time)),
-        }
-    }
-}
-
 /// Reads the body of a seek request: the target position, if any, and the dry-run flag.
 fn position(body: &Bytes) -> Result<(Option<Position>, bool), Problem> {
     let [end, time, dry_run] = json_body::optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
@@ -114,24 +85,20 @@ fn position(body: &Bytes) -> Result<(Option<Position>, bool), Problem> {
     Ok((position, json_body::flag(dry_run, "dryRun")?))
 }
 
-fn no_position() -> Problem {
-    Problem::bad_request("Must specify toEnd=true or a timestamp")
-}
-
-/// Responds with the number of messages that a seek would skip or deliver again.
-async fn preview(context: &Context, place: (&str, &str, Option<&str>), to: Position) -> HandlerResult {
-    let ((group, queue, partition), (end, time)) = (place, to.arguments());
-    context.query(SEEK_PREVIEW, &[&queue, &group, &end, &time, &partition]).await
-}
-
-/// Moves the cursors of a consumer group. Returns the seek's response body and the number of moved cursors. A seek in
-/// an unknown queue or partition moves no cursors.
-async fn seek(
-    context: &Context,
-    (group, queue, partition): (&str, &str, Option<&str>),
-    to: Position,
-) -> Result<(Value, i64), Problem> {
-    let (end, time) = to.arguments();
+/// Moves the cursors of a consumer group in a queue, or in one partition. A dry run only responds with the number of
+/// messages that the seek would skip or deliver again.
+pub async fn seek(context: Context, Path(path): Path<Params>, body: Bytes) -> HandlerResult {
+    let [group, queue, partition] = ["group", "queue", "partition"].map(|name| path.get(name));
+    let (to, is_dry_run) = position(&body)?;
+    let (end, time) = match to {
+        Some(Position::Time(time)) => (None, Some(time)),
+        Some(Position::End) => (Some(true), None),
+        None if partition.is_some() && body.is_empty() => (Some(true), None),
+        None => return Err(Problem::bad_request("Must specify toEnd=true or a timestamp")),
+    };
+    if is_dry_run {
+        return context.query(SEEK_PREVIEW, &[&queue, &group, &end, &time, &partition]).await;
+    }
     let moved = match context.change(SEEK, &[&queue, &group, &end, &time, &partition]).await {
         Err(error) if error.status() == StatusCode::NOT_FOUND => 0,
         moved => moved?.as_i64().unwrap_or(0),
@@ -139,47 +106,19 @@ async fn seek(
     let body = json!({
         "success": true, "consumerGroup": group, "queueName": queue, "seekToEnd": end.is_some(), "targetTimestamp": time,
     });
-    Ok((body, moved))
-}
-
-async fn seek_queue(context: Context, Path((group, queue)): Path<(String, String)>, body: Bytes) -> HandlerResult {
-    let (to, is_dry_run) = position(&body)?;
-    let to = to.ok_or_else(no_position)?;
-    if is_dry_run {
-        return preview(&context, (&group, &queue, None), to).await;
-    }
-    let (mut body, moved) = seek(&context, (&group, &queue, None), to).await?;
-    if moved == 0 {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "").with_body(json!({
+    let not_found = |body| Err(Problem { status: StatusCode::NOT_FOUND, body });
+    match (partition, moved) {
+        (Some(_), 0) => not_found(json!({ "success": false, "error": "Partition not found" })),
+        (None, 0) => not_found(json!({
             "success": false, "error": "Queue not found or has no partitions", "consumerGroup": group,
             "queueName": queue, "partitionsUpdated": 0,
-        })));
+        })),
+        (Some(_), _) => Ok(ok(&merge(body, json!({ "partitionName": partition, "updated": true })))),
+        (None, _) => Ok(ok(&merge(body, json!({ "partitionsUpdated": moved })))),
     }
-    body["partitionsUpdated"] = moved.into();
-    Ok(ok(&body))
 }
 
-async fn seek_partition(
-    context: Context,
-    Path((group, queue, partition)): Path<(String, String, String)>,
-    body: Bytes,
-) -> HandlerResult {
-    let (to, is_dry_run) = position(&body)?;
-    let to = to.or_else(|| body.is_empty().then_some(Position::End)).ok_or_else(no_position)?;
-    if is_dry_run {
-        return preview(&context, (&group, &queue, Some(&partition)), to).await;
-    }
-    let (mut body, moved) = seek(&context, (&group, &queue, Some(&partition)), to).await?;
-    if moved == 0 {
-        let body = json!({ "success": false, "error": "Partition not found" });
-        return Err(Problem::new(StatusCode::NOT_FOUND, "").with_body(body));
-    }
-    body["partitionName"] = partition.into();
-    body["updated"] = true.into();
-    Ok(ok(&body))
-}
-
-async fn pause(context: Context, Path((group, queue)): Path<(String, String)>, body: Bytes) -> HandlerResult {
+pub async fn pause(context: Context, Path((group, queue)): Path<(String, String)>, body: Bytes) -> HandlerResult {
     let [reason] = json_body::optional_object(&body, &["reason"])?;
     let reason = json_body::string(reason, "reason")?;
     check_group(&context, &queue, &group).await?;
@@ -187,7 +126,7 @@ async fn pause(context: Context, Path((group, queue)): Path<(String, String)>, b
     Ok(ok(&json!({ "consumerGroup": group, "queueName": queue, "pause": true, "changed": changed })))
 }
 
-async fn resume(context: Context, Path((group, queue)): Path<(String, String)>) -> HandlerResult {
+pub async fn resume(context: Context, Path((group, queue)): Path<(String, String)>) -> HandlerResult {
     check_group(&context, &queue, &group).await?;
     let changed = context.change(RESUME_GROUP, &[&queue, &group]).await?;
     Ok(ok(&json!({ "consumerGroup": group, "queueName": queue, "pause": false, "changed": changed })))
@@ -196,7 +135,7 @@ async fn resume(context: Context, Path((group, queue)): Path<(String, String)>) 
 /// Returns 404 if the consumer group does not exist, because pausing a group with a misspelt name must not seem to
 /// succeed.
 async fn check_group(context: &Context, queue: &str, group: &str) -> Result<(), Problem> {
-    context.find(GROUP, &[&queue, &group], "the queue has no such consumer group").await.map(std::mem::drop)
+    context.find(GROUP, &[&queue, &group], "the queue has no such consumer group").await.map(drop)
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::str::FromStr;
@@ -132,19 +131,6 @@ impl Context {
 
 fn parse(result: &str) -> Result<Value, CallError> {
     serde_json::from_str(result).map_err(|_| CallError::Lost)
-}
-
-/// Creates a route that runs a parameterless SQL query and responds with its JSON.
-pub fn listing(statement: Statement) -> MethodRouter<Shared> {
-    get(move |context: Context| async move { context.query(statement, &[]).await })
-}
-
-/// Creates a route that responds with the cached result of a slow query.
-pub fn sampled(statement: Statement) -> MethodRouter<Shared> {
-    get(move |context: Context| async move {
-        let sample = context.app.samples.get(context.caller.tenant, statement, &[]).await?;
-        HandlerResult::Ok(ok(&sample.result))
-    })
 }
 
 pub fn json(status: StatusCode, body: impl Into<String>) -> Response {

@@ -6,11 +6,8 @@ use crate::database::Param;
 use crate::database::dead_letters::{DISCARD, EVENTS, FAILURES, LIST, LIST_BY_PAYLOAD, NOTE, RECORD, REPAIR, STATS};
 use crate::error::Problem;
 use crate::http::{ids, json_body};
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use serde_json::json;
 use uuid::Uuid;
@@ -18,18 +15,6 @@ use uuid::Uuid;
 const NO_RECORD: &str = "there is no such dead letter";
 /// Maximum page size of `GET /api/v1/dlq/failures`.
 const MAX_FAILURES: i32 = 200;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/dlq/list", get(list))
-        .route("/api/v1/dlq/failures", get(failures))
-        .route("/api/v1/dlq/stats", get(stats))
-        .route("/api/v1/dlq/events", get(events))
-        .route("/api/v1/dlq/discard", post(discard))
-        .route("/api/v1/dlq/notes", post(note))
-        .route("/api/v1/dlq/{id}", get(one))
-        .route("/api/v1/dlq/{id}/repair", post(repair))
-}
 
 fn record_id(id: &str) -> Result<Uuid, Problem> {
     ids::parse(id).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, NO_RECORD))
@@ -45,7 +30,7 @@ fn filter(context: &Context, group: &str) -> [Option<String>; 9] {
     [queue, group, class, code, fingerprint, status, from, to, after]
 }
 
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     let filter = filter(&context, "consumerGroup");
     let (limit, is_redacted, payload) = (context.limit()?, context.is_redacted()?, context.text("payload"));
     let payload_chars = context.number::<i32>("payloadChars")?;
@@ -58,7 +43,7 @@ async fn list(context: Context) -> HandlerResult {
     context.query(LIST_BY_PAYLOAD, &params).await
 }
 
-async fn failures(context: Context) -> HandlerResult {
+pub async fn failures(context: Context) -> HandlerResult {
     let filter = filter(&context, "group");
     let limit = context.number::<i32>("limit")?.unwrap_or(50).min(MAX_FAILURES);
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
@@ -66,17 +51,17 @@ async fn failures(context: Context) -> HandlerResult {
     context.query(FAILURES, &params).await
 }
 
-async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
+pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
     let payload_chars = context.number::<i32>("payloadChars")?;
     context.find(RECORD, &[&record_id(&id)?, &context.is_redacted()?, &payload_chars], NO_RECORD).await
 }
 
-async fn stats(context: Context) -> HandlerResult {
+pub async fn stats(context: Context) -> HandlerResult {
     let minutes = context.number::<i32>("minutes")?;
     context.query(STATS, &[&context.text("queue"), &context.text("consumerGroup"), &minutes]).await
 }
 
-async fn events(context: Context) -> HandlerResult {
+pub async fn events(context: Context) -> HandlerResult {
     let (queue, plan, record) = (context.text("queue"), context.id("planId")?, context.id("dlqId")?);
     let (after, limit) = (context.number::<i64>("after")?.unwrap_or(0), context.limit()?);
     let newest_first = context.flag("newestFirst")?.unwrap_or(false);
@@ -87,20 +72,20 @@ async fn events(context: Context) -> HandlerResult {
     context.query(EVENTS, &params).await
 }
 
-async fn discard(context: Context, body: Bytes) -> HandlerResult {
+pub async fn discard(context: Context, body: Bytes) -> HandlerResult {
     let [.., dry_run] = json_body::strict_object(&body, &["ids", "cause", "note", "filter", "dryRun"])?;
     let count = context.change_many(DISCARD, &[&json_body::text(&body)?]).await?;
     Ok(ok(&if dry_run == Some("true") { json!({ "matching": count }) } else { json!({ "discarded": count }) }))
 }
 
-async fn note(context: Context, body: Bytes) -> HandlerResult {
+pub async fn note(context: Context, body: Bytes) -> HandlerResult {
     json_body::strict_object(&body, &["queue", "group", "fingerprint", "note"])?;
     let (tenant, actor) = (context.caller.tenant, context.caller.subject.as_deref());
     context.app.database.call_as(tenant, actor, NOTE, &[&json_body::text(&body)?]).await?;
     Ok(ok(&json!({ "success": true })))
 }
 
-async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     const KEYS: [&str; 4] = ["payload", "reason", "queue", "partition"];
     let text = json_body::text(&body)?;
     json_body::strict_object(&body, &KEYS)?;

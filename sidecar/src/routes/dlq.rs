@@ -5,10 +5,8 @@ use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
 use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use queen_core::names;
 use serde_json::{Value, json};
@@ -18,17 +16,13 @@ const LIST: Statement = include_str!("../../sql/dlq.sql");
 const PURGE: Statement = "SELECT queen.dlq_purge($1, $2)::text";
 const MOVE: Statement = "SELECT queen.dlq_move_v1($1, $2, $3)::text";
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/dlq", get(list).delete(purge)).route("/api/v1/dlq/{id}/replay", post(replay))
-}
-
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(100);
     let (queue, group, is_redacted) = (context.text("queue"), context.text("consumerGroup"), context.is_redacted()?);
     context.query(LIST, &[&queue, &group, &limit, &offset, &is_redacted]).await
 }
 
-async fn purge(context: Context) -> HandlerResult {
+pub async fn purge(context: Context) -> HandlerResult {
     let Some(queue) = context.text("queue") else {
         return Err(Problem::bad_request("").with_body(json!({
             "success": false, "error": "queue is required", "message": "Bulk DLQ purge requires an exact queue name",
@@ -39,7 +33,7 @@ async fn purge(context: Context) -> HandlerResult {
     Ok(ok(&json!({ "success": true, "deleted": deleted, "queue": queue, "consumerGroup": group })))
 }
 
-async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let [queue, partition] = destination(&body).map_err(|error| {
         Problem::bad_request("").with_body(json!({
             "success": false, "error": error,

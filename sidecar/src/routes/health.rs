@@ -3,22 +3,19 @@
 use super::context::ok;
 use crate::error::Problem;
 use crate::state::Shared;
-use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use serde_json::json as value;
 
 /// The version of Queen MQ whose API the sidecar offers.
 const API_VERSION: &str = "1.6.0";
 
-pub fn routes() -> Router<Shared> {
-    let status = || async { ok(&value!({ "status": "ok", "engine": "queen-postgres" })) };
-    Router::new().route("/health", get(health)).route("/status", get(status))
+pub async fn status() -> Response {
+    ok(&value!({ "status": "ok", "engine": "queen-postgres" }))
 }
 
-async fn health(State(app): State<Shared>) -> Response {
+pub async fn health(State(app): State<Shared>) -> Response {
     let database = app.database.health().await;
     let is_healthy = database.is_healthy();
     let mut body = value!({

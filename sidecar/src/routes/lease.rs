@@ -4,20 +4,13 @@ use super::context::{Context, HandlerResult, ok};
 use super::pop::MAX_LEASE_SECONDS;
 use crate::database::Statement;
 use crate::http::{ids, json_body};
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
-use axum::routing::post;
 use bytes::Bytes;
 
 const EXTEND: Statement = "SELECT queen.renew_lease_json($1, $2)";
 const DEFAULT_SECONDS: i64 = 60;
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/lease/{leaseId}/extend", post(extend))
-}
-
-async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) -> HandlerResult {
     // Ignore an invalid body, as Queen MQ does.
     let [seconds] = json_body::optional_object(&body, &["seconds"]).unwrap_or_default();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or(DEFAULT_SECONDS);

@@ -7,11 +7,9 @@ use crate::error::Problem;
 use crate::json::truncate;
 use crate::live_status::Now;
 use crate::state::Shared;
-use axum::Router;
 use axum::http::header::{ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::IntoResponse;
-use axum::routing::get;
 use queen_core::actor_name::is_same_person;
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,11 +18,7 @@ const MAX_ITEMS: usize = 50;
 /// Maximum size of the problem list in a status response, in bytes.
 const MAX_ITEM_BYTES: usize = 20 << 10;
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/status/now", get(now))
-}
-
-async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
+pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     let Now { status, failure, next_in } = context
         .app
         .live_status

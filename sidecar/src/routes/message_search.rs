@@ -5,10 +5,7 @@ use super::message_list::MessageList;
 use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -44,14 +41,6 @@ const FAST_QUERY: Duration = Duration::from_millis(20);
 const NO_MESSAGE: &str = "there is no such message";
 /// Number of messages in the first response of `GET /api/v1/messages/tail`.
 const FIRST_MESSAGES: i32 = 20;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/messages/find", get(find))
-        .route("/api/v1/messages/life", get(life))
-        .route("/api/v1/messages/reveal", post(reveal))
-        .route("/api/v1/messages/tail", get(tail))
-}
 
 /// The result of a message search: the positions of the matches, and extra fields for the response.
 #[derive(Deserialize)]
@@ -95,12 +84,12 @@ pub async fn search(
     Found::query(context, SEARCH, &params).await?.respond(context, queue.clone()).await
 }
 
-async fn find(context: Context) -> HandlerResult {
+pub async fn find(context: Context) -> HandlerResult {
     let id = context.text("id").ok_or_else(|| Problem::bad_request("id is required"))?;
     context.query(FIND, &[&id, &context.text("queue")]).await
 }
 
-async fn life(context: Context) -> HandlerResult {
+pub async fn life(context: Context) -> HandlerResult {
     let missing = || Problem::bad_request("partitionId and offset are required");
     let partition = context.id("partitionId")?.ok_or_else(missing)?;
     let offset = context.number::<i64>("offset")?.ok_or_else(missing)?;
@@ -108,7 +97,7 @@ async fn life(context: Context) -> HandlerResult {
 }
 
 /// Responds with a message's unredacted payload, and records the access in the audit log.
-async fn reveal(context: Context, body: Bytes) -> HandlerResult {
+pub async fn reveal(context: Context, body: Bytes) -> HandlerResult {
     let [partition, offset] = json_body::strict_object(&body, &["partitionId", "offset"])?;
     let partition = json_body::string(partition, "partitionId")?.as_deref().and_then(ids::parse);
     let (Some(partition), Some(offset)) = (partition, offset.and_then(|offset| offset.parse::<i64>().ok())) else {
@@ -121,7 +110,7 @@ async fn reveal(context: Context, body: Bytes) -> HandlerResult {
 
 /// Responds with the messages that were added to a queue since the client's previous request. If there are no new
 /// messages, waits for a commit.
-async fn tail(context: Context) -> HandlerResult {
+pub async fn tail(context: Context) -> HandlerResult {
     let queue = context.text("queue").ok_or_else(|| Problem::bad_request("queue is required"))?;
     let (partition, after) = (context.text("partition"), context.text("after"));
     let wait = Duration::from_secs(context.number("wait")?.unwrap_or(0)).min(MAX_WAIT);

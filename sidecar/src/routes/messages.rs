@@ -8,22 +8,12 @@ use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::ids;
 use crate::samples::{LAST_WRITTEN, MAX_PARTITIONS};
-use crate::state::Shared;
 use crate::timestamps;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use serde_json::{Value, json as value};
 use std::time::Duration;
 use time::OffsetDateTime;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/messages", get(list))
-        .route("/api/v1/messages/{partitionId}/{transactionId}", get(one).delete(delete))
-        .route("/api/v1/messages/{partitionId}/{transactionId}/retry", post(retry))
-}
 
 const ONE: Statement = include_str!("../../sql/message.sql");
 const DELETE: Statement = "SELECT queen.dlq_delete($1, $2)::text";
@@ -31,7 +21,7 @@ const NEWEST: Statement = include_str!("../../sql/dlq_newest.sql");
 
 const STATUSES: [&str; 4] = ["pending", "processing", "completed", "dead_letter"];
 
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     let [queue, partition, task, status, from, to, after] =
         ["queue", "partition", "task", "status", "from", "to", "after"].map(|name| context.text(name));
     let namespace = context.text("namespace").or_else(|| context.text("ns"));
@@ -72,13 +62,13 @@ async fn last_written(context: &Context, queue: Option<String>) -> Result<Option
     Ok(written.map(|written| written.iter().filter_map(id).collect()))
 }
 
-async fn one(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
+pub async fn one(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
     // Treat an invalid partition id like the id of an unknown partition, for which the response is 404.
     let partition = ids::parse(&partition).unwrap_or_default();
     context.find(ONE, &[&partition, &transaction_id, &context.is_redacted()?], "Message not found").await
 }
 
-async fn delete(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
+pub async fn delete(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
     let id = ids::parse(&partition).unwrap_or_default();
     if context.change(DELETE, &[&id, &transaction_id]).await? == 0 {
         let message = "No dead letter has this partition id and transaction id. Only dead letters can be deleted";
@@ -90,7 +80,7 @@ async fn delete(context: Context, Path((partition, transaction_id)): Path<(Strin
     })))
 }
 
-async fn retry(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
+pub async fn retry(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
     check_maintenance(&context.app)?;
     let missing = || {
         let message = "No dead letter has this partition id and transaction id. Only dead letters can be replayed";

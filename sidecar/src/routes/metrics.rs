@@ -10,11 +10,9 @@ use crate::metrics::tally::Tally;
 use crate::metrics::{Counts, Operation, process};
 use crate::samples::{COUNTS, DLQ_METRICS};
 use crate::state::{App, Shared};
-use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,12 +22,8 @@ use tokio::time::timeout;
 /// Maximum time that a request for metrics waits for PostgreSQL.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/metrics", get(summary)).route("/metrics/prometheus", get(prometheus))
-}
-
 /// Responds in the format of Prometheus if the header `Accept` asks for it, and otherwise with a small JSON object.
-async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response {
+pub async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response {
     let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if accepts.contains("openmetrics") || accepts.contains("text/plain") {
         return prometheus(State(app)).await;
@@ -53,7 +47,7 @@ async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response {
     }))
 }
 
-async fn prometheus(State(app): State<Shared>) -> Response {
+pub async fn prometheus(State(app): State<Shared>) -> Response {
     let mut text = Exposition::default();
     write_values(&app, &mut text).await;
     write_calls(&app, &mut text);

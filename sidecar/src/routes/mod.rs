@@ -1,4 +1,4 @@
-//! The HTTP routes, with one file for each resource.
+//! The table of all HTTP routes. Their handlers are in one file for each resource.
 
 mod ack;
 mod activity;
@@ -17,7 +17,6 @@ mod message_list;
 mod message_search;
 mod messages;
 mod metrics;
-mod openapi;
 mod pop;
 mod push;
 mod replay_plans;
@@ -28,42 +27,25 @@ mod timers;
 mod traces;
 mod transaction;
 
+use crate::database::dead_letters::{PAUSE, RESUME, RUN};
 use crate::error::Problem;
 use crate::middleware::{body, request};
 use crate::state::Shared;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
+use axum::http::StatusCode;
+use axum::response::Redirect;
+use axum::routing::{delete, get, post};
+
+/// The OpenAPI document, which is written by hand. Tests compare the OpenAPI document with the sidecar's routes.
+const OPENAPI: &str = include_str!("../openapi.json");
 
 pub fn router(app: Shared) -> Router {
-    let resources = [
-        push::routes(),
-        pop::routes(),
-        ack::routes(),
-        lease::routes(),
-        transaction::routes(),
-        configure::routes(),
-        resources::routes(),
-        messages::routes(),
-        message_search::routes(),
-        dlq::routes(),
-        dead_letters::routes(),
-        replay_plans::routes(),
-        consumer_groups::routes(),
-        traces::routes(),
-        timers::routes(),
-        health::routes(),
-        system::routes(),
-        status::routes(),
-        analytics::routes(),
-        metrics::routes(),
-        live_status::routes(),
-        console::routes(),
-        openapi::routes(),
-    ];
-    let served = resources
-        .into_iter()
-        .fold(Router::new(), Router::merge)
-        .fallback(|| async { Problem::no_such_route() })
+    let served = messaging()
+        .merge(administration())
+        .merge(dead_letter_routes())
+        .merge(operation())
+        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "Not Found").with_code("no_such_route") })
         .layer(DefaultBodyLimit::disable())
         .layer(axum::middleware::from_fn_with_state(app.clone(), body::read))
         .layer(axum::middleware::from_fn_with_state(app.clone(), request::handle))
@@ -72,7 +54,127 @@ pub fn router(app: Shared) -> Router {
     Router::new().fallback_service(served).layer(axum::middleware::map_response(request::explain_wrong_method))
 }
 
+/// Returns the routes for producers and consumers.
+fn messaging() -> Router<Shared> {
+    Router::new()
+        .route("/api/v1/push", post(push::push))
+        .route("/api/v1/pop", get(pop::respond).head(pop::no_head))
+        .route("/api/v1/pop/queue/{queue}", get(pop::respond).head(pop::no_head))
+        .route("/api/v1/pop/queue/{queue}/partition/{partition}", get(pop::respond).head(pop::no_head))
+        .route("/api/v1/ack", post(ack::one))
+        .route("/api/v1/ack/batch", post(ack::batch))
+        .route("/api/v1/lease/{leaseId}/extend", post(lease::extend))
+        .route("/api/v1/transaction", post(transaction::transaction))
+        .route("/api/v1/timers", post(timers::apply))
+        .route("/api/v1/timers/{queue}", get(timers::list_or_count))
+        // The key of a scheduled message can contain slashes.
+        .route("/api/v1/timers/{queue}/{*timerKey}", get(timers::find).delete(timers::cancel))
+        .route("/api/v1/traces", post(traces::record))
+        .route("/api/v1/traces/names", get(traces::names))
+        .route("/api/v1/traces/by-name/{traceName}", get(traces::by_name))
+        .route("/api/v1/traces/{partitionId}/{transactionId}", get(traces::of_message))
+}
+
+/// Returns the routes that show and change queues, stored messages and consumer groups.
+fn administration() -> Router<Shared> {
+    Router::new()
+        .route("/api/v1/configure", post(configure::configure))
+        .route("/api/v1/resources/queues", get(resources::queues))
+        .route("/api/v1/resources/queues/{queue}", get(resources::queue).delete(resources::drop_queue))
+        .route("/api/v1/resources/queues/{queue}/depth", get(resources::depth))
+        .route("/api/v1/resources/queues/{queue}/partitions", get(resources::partitions))
+        .route("/api/v1/resources/find", get(resources::find))
+        .route("/api/v1/resources/overview", get(resources::overview))
+        .route("/api/v1/resources/namespaces", get(|context| resources::sums(context, "namespaces")))
+        .route("/api/v1/resources/tasks", get(|context| resources::sums(context, "tasks")))
+        .route("/api/v1/messages", get(messages::list))
+        .route("/api/v1/messages/{partitionId}/{transactionId}", get(messages::one).delete(messages::delete))
+        .route("/api/v1/messages/{partitionId}/{transactionId}/retry", post(messages::retry))
+        .route("/api/v1/messages/find", get(message_search::find))
+        .route("/api/v1/messages/life", get(message_search::life))
+        .route("/api/v1/messages/reveal", post(message_search::reveal))
+        .route("/api/v1/messages/tail", get(message_search::tail))
+        .route("/api/v1/consumer-groups", get(consumer_groups::list))
+        .route("/api/v1/consumer-groups/lagging", get(consumer_groups::lagging))
+        .route("/api/v1/consumer-groups/{group}", get(consumer_groups::one).delete(consumer_groups::remove))
+        .route("/api/v1/consumer-groups/{group}/subscription", post(consumer_groups::subscription))
+        .route("/api/v1/consumer-groups/{group}/queues/{queue}", delete(consumer_groups::remove))
+        .route("/api/v1/consumer-groups/{group}/queues/{queue}/seek", post(consumer_groups::seek))
+        .route("/api/v1/consumer-groups/{group}/queues/{queue}/pause", post(consumer_groups::pause))
+        .route("/api/v1/consumer-groups/{group}/queues/{queue}/resume", post(consumer_groups::resume))
+        .route(
+            "/api/v1/consumer-groups/{group}/queues/{queue}/partitions/{partition}/seek",
+            post(consumer_groups::seek),
+        )
+}
+
+fn dead_letter_routes() -> Router<Shared> {
+    Router::new()
+        .route("/api/v1/dlq", get(dlq::list).delete(dlq::purge))
+        .route("/api/v1/dlq/{id}/replay", post(dlq::replay))
+        .route("/api/v1/dlq/list", get(dead_letters::list))
+        .route("/api/v1/dlq/failures", get(dead_letters::failures))
+        .route("/api/v1/dlq/stats", get(dead_letters::stats))
+        .route("/api/v1/dlq/events", get(dead_letters::events))
+        .route("/api/v1/dlq/discard", post(dead_letters::discard))
+        .route("/api/v1/dlq/notes", post(dead_letters::note))
+        .route("/api/v1/dlq/{id}", get(dead_letters::one))
+        .route("/api/v1/dlq/{id}/repair", post(dead_letters::repair))
+        .route("/api/v1/dlq/plans", get(replay_plans::list).post(replay_plans::create))
+        .route("/api/v1/dlq/plans/{id}", get(replay_plans::one))
+        .route("/api/v1/dlq/plans/{id}/records", get(replay_plans::records))
+        .route("/api/v1/dlq/plans/{id}/approve", post(replay_plans::approve))
+        .route("/api/v1/dlq/plans/{id}/run", replay_plans::step(RUN))
+        .route("/api/v1/dlq/plans/{id}/widen", post(replay_plans::widen))
+        .route("/api/v1/dlq/plans/{id}/pause", replay_plans::step(PAUSE))
+        .route("/api/v1/dlq/plans/{id}/resume", replay_plans::step(RESUME))
+        .route("/api/v1/dlq/plans/{id}/cancel", post(replay_plans::cancel))
+}
+
+/// Returns the routes for monitoring and maintenance, and those of the web console.
+fn operation() -> Router<Shared> {
+    Router::new()
+        .route("/health", get(health::health))
+        .route("/status", get(health::status))
+        .route("/api/v1/system/maintenance", get(system::maintenance).post(system::turn_pushes))
+        .route("/api/v1/system/maintenance/pop", get(system::pop_maintenance).post(system::turn_pops))
+        .route("/api/v1/system/shared-state", get(|app| system::shared_state(app, "single_node_segments_broker")))
+        .route("/internal/api/notify", post(system::notify))
+        .route("/internal/api/shared-state/stats", get(|app| system::shared_state(app, "no_peers")))
+        .route("/internal/api/inter-instance/stats", get(|app| system::shared_state(app, "no_peers")))
+        .route("/auth/me", get(system::me))
+        .route("/auth/login", get(|| async { Redirect::to("/") }))
+        .route("/auth/logout", post(|| async { context::ok(&serde_json::json!({ "ok": true })) }))
+        .route("/api/v1/status", get(status::overall))
+        .route("/api/v1/status/queues", get(status::queues))
+        .route("/api/v1/status/queues/{queue}", get(status::queue))
+        .route("/api/v1/status/analytics", get(status::analytics))
+        .route("/api/v1/status/buffers", get(status::buffers))
+        .route("/api/v1/stats/refresh", post(status::refresh))
+        .route("/api/v1/status/now", get(live_status::now))
+        .route("/api/v1/analytics/system-metrics", get(analytics::system))
+        .route("/api/v1/analytics/worker-metrics", get(analytics::workers))
+        .route("/api/v1/analytics/queue-lag", get(analytics::lag))
+        .route("/api/v1/analytics/queue-ops", get(analytics::ops))
+        .route("/api/v1/analytics/queue-parked-replicas", get(analytics::parked))
+        .route("/api/v1/analytics/retention", get(analytics::retention))
+        .route("/api/v1/analytics/workload", get(analytics::workload))
+        .route("/api/v1/analytics/dlq-signatures", get(analytics::dlq_signatures))
+        .route("/api/v1/analytics/partition-liveness", get(analytics::partition_liveness))
+        .route("/api/v1/analytics/history", get(analytics::history))
+        .route("/api/v1/analytics/postgres-stats", get(analytics::postgres_stats))
+        .route("/metrics", get(metrics::summary))
+        .route("/metrics/prometheus", get(metrics::prometheus))
+        .route("/", get(console::respond))
+        .route("/console", get(console::respond))
+        .route("/console/", get(console::respond))
+        .route("/console/{*path}", get(console::respond))
+        .route("/openapi.json", get(|| async { context::json(StatusCode::OK, OPENAPI) }))
+}
+
 #[cfg(test)]
 mod authorization_tests;
+#[cfg(test)]
+mod openapi_tests;
 #[cfg(test)]
 mod tests;

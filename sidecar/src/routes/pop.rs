@@ -5,12 +5,9 @@ use super::context::{Context, HandlerResult, json};
 use crate::error::Problem;
 use crate::long_poll::{PopRequest, Target};
 use crate::metrics::Operation;
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use queen_core::names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,39 +23,23 @@ pub const MAX_LEASE_SECONDS: i32 = 12 * 60 * 60;
 /// loop.
 const MAINTENANCE_PAUSE: Duration = Duration::from_secs(1);
 
-pub fn routes() -> Router<Shared> {
-    // Refuse the method HEAD, because axum would handle it like GET, and the client would not see the popped messages.
-    let no_head = || async { (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")]) };
-    Router::new()
-        .route("/api/v1/pop", get(matching).head(no_head))
-        .route("/api/v1/pop/queue/{queue}", get(queue).head(no_head))
-        .route("/api/v1/pop/queue/{queue}/partition/{partition}", get(partition).head(no_head))
-}
-
-async fn matching(context: Context) -> HandlerResult {
-    let [namespace, task] = ["namespace", "task"].map(|name| context.param(name).map(str::to_owned));
-    respond(&context, Target::Matching { namespace, task }).await
-}
-
-async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
-    respond(&context, Target::Queue(queue)).await
-}
-
-async fn partition(context: Context, Path((queue, partition)): Path<(String, String)>) -> HandlerResult {
-    respond(&context, Target::Partition { queue, partition }).await
+/// Refuses the method HEAD, because axum would handle it like GET, and the client would not see the popped messages.
+pub async fn no_head() -> impl IntoResponse {
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")])
 }
 
 /// Runs a pop and responds with its messages. A failed pop also returns the keys `success` and `messages`, because
 /// clients of Queen MQ expect them.
-async fn respond(context: &Context, target: Target) -> HandlerResult {
-    pop(context, target).await.map_err(|mut problem| {
+pub async fn respond(context: Context, Path(path): Path<Vec<String>>) -> HandlerResult {
+    pop(&context, path).await.map_err(|mut problem| {
         problem.body["success"] = false.into();
         problem.body["messages"] = serde_json::json!([]);
         problem
     })
 }
 
-async fn pop(context: &Context, target: Target) -> HandlerResult {
+async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
+    let target = target(context, path)?;
     let Context { app, caller, .. } = context;
     let request = pop_request(context, target.clone())?;
     let is_waiting = context.flag("wait")?.unwrap_or(false);
@@ -103,20 +84,24 @@ fn paused(conflation: Option<bool>) -> Response {
     }
 }
 
+/// Returns the target of a pop. `path` has the names in the request's path: none, a queue, or a queue and a partition.
+fn target(context: &Context, path: Vec<String>) -> Result<Target, Problem> {
+    let mut path = path.into_iter();
+    let Some(queue) = path.next() else {
+        return match ["namespace", "task"].map(|name| context.param(name).map(str::to_owned)) {
+            [None, None] => Err(Problem::bad_request("namespace or task is required")),
+            [namespace, task] => Ok(Target::Matching { namespace, task }),
+        };
+    };
+    names::check_queue(&queue).map_err(Problem::bad_request)?;
+    let Some(partition) = path.next() else { return Ok(Target::Queue(queue)) };
+    names::check_partition(&partition).map_err(Problem::bad_request)?;
+    Ok(Target::Partition { queue, partition })
+}
+
 fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem> {
-    match &target {
-        Target::Queue(queue) => names::check_queue(queue),
-        Target::Partition { queue, partition } => {
-            names::check_queue(queue).and_then(|()| names::check_partition(partition))
-        }
-        Target::Matching { namespace: None, task: None } => {
-            return Err(Problem::bad_request("namespace or task is required"));
-        }
-        Target::Matching { .. } => Ok(()),
-    }
-    .map_err(|error| Problem::bad_request(error.to_string()))?;
     let group = context.param("consumerGroup");
-    group.map_or(Ok(()), names::check_group).map_err(|error| Problem::bad_request(error.to_string()))?;
+    group.map_or(Ok(()), names::check_group).map_err(Problem::bad_request)?;
     let conflation = context.flag("conflation")?;
     let auto_ack = context.flag("autoAck")?.unwrap_or(false);
     if conflation == Some(true) && group.is_none() {

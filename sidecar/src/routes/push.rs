@@ -6,10 +6,7 @@ use crate::error::{CallError, Problem};
 use crate::http::json_body;
 use crate::maintenance::BufferedPush;
 use crate::metrics::Operation;
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
 use bytes::Bytes;
 use queen_core::names::{self, NameError};
 use queen_core::payload::{PushItem, parse_http_items};
@@ -18,10 +15,6 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use uuid::Uuid;
-
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/push", post(push))
-}
 
 #[derive(Serialize)]
 struct Pushed<'a> {
@@ -35,7 +28,7 @@ struct Pushed<'a> {
     offset: Option<i64>,
 }
 
-async fn push(context: Context, body: Bytes) -> HandlerResult {
+pub async fn push(context: Context, body: Bytes) -> HandlerResult {
     let [items] = json_body::object(json_body::text(&body)?, &["items"])?;
     let items = items.ok_or_else(|| Problem::bad_body("items is missing"))?;
     let items = parse_http_items(items).map_err(json_body::bad_payload)?;

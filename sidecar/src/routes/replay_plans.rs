@@ -2,16 +2,13 @@
 
 use super::context::{Context, HandlerResult, json, ok};
 use crate::database::Statement;
-use crate::database::dead_letters::{
-    APPROVE, CANCEL, EFFECT, MAKE_PLAN, PAUSE, PLAN, PLAN_RECORDS, PLANS, RESUME, RUN, WIDEN, unproven,
-};
+use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, MAKE_PLAN, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
 use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
 use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use serde_json::{Value, json as value};
 use std::time::Duration;
@@ -24,37 +21,24 @@ const CANCELLED: &str = "57014";
 /// Maximum number of dead letters in one response of `GET /api/v1/dlq/plans/{id}/records`.
 const MAX_RECORDS: i32 = 500;
 
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/dlq/plans", get(list).post(create))
-        .route("/api/v1/dlq/plans/{id}", get(one))
-        .route("/api/v1/dlq/plans/{id}/records", get(records))
-        .route("/api/v1/dlq/plans/{id}/approve", post(approve))
-        .route("/api/v1/dlq/plans/{id}/run", step(RUN))
-        .route("/api/v1/dlq/plans/{id}/widen", post(widen))
-        .route("/api/v1/dlq/plans/{id}/pause", step(PAUSE))
-        .route("/api/v1/dlq/plans/{id}/resume", step(RESUME))
-        .route("/api/v1/dlq/plans/{id}/cancel", post(cancel))
-}
-
 fn plan_id(id: &str) -> Result<Uuid, Problem> {
     ids::parse(id).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "there is no such replay plan"))
 }
 
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     context.query(PLANS, &[&context.text("state"), &context.limit()?.max(0)]).await
 }
 
-async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
+pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
     context.query(PLAN, &[&plan_id(&id)?]).await
 }
 
-async fn records(context: Context, Path(id): Path<String>) -> HandlerResult {
+pub async fn records(context: Context, Path(id): Path<String>) -> HandlerResult {
     let (id, state, after) = (plan_id(&id)?, context.text("state"), context.number::<i32>("after")?);
     context.query(PLAN_RECORDS, &[&id, &state, &after, &context.limit()?.min(MAX_RECORDS)]).await
 }
 
-async fn create(context: Context, body: Bytes) -> HandlerResult {
+pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     const KEYS: [&str; 13] = [
         "reason",
         "remediation",
@@ -96,7 +80,7 @@ async fn effect(context: &Context, body: &str) -> Value {
 }
 
 /// Creates a route that runs `statement` with the id of a replay plan, for example to pause it.
-fn step(statement: Statement) -> MethodRouter<Shared> {
+pub fn step(statement: Statement) -> MethodRouter<Shared> {
     post(move |context: Context, Path(id): Path<String>, body: Bytes| async move {
         let [] = json_body::strict_optional_object(&body, &[])?;
         HandlerResult::Ok(ok(&context.change(statement, &[&plan_id(&id)?]).await?))
@@ -108,7 +92,7 @@ fn note(body: &Bytes) -> Result<Option<String>, Problem> {
     json_body::string(note, "note")
 }
 
-async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let (id, note) = (plan_id(&id)?, note(&body)?);
     if context.caller.subject.is_none() {
         // Anonymous clients may not approve a replay plan, because the sidecar's login would be recorded as the
@@ -120,11 +104,11 @@ async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> Handl
     Ok(ok(&context.change(APPROVE, &[&id, &note]).await?))
 }
 
-async fn cancel(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn cancel(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     Ok(ok(&context.change(CANCEL, &[&plan_id(&id)?, &note(&body)?]).await?))
 }
 
-async fn widen(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn widen(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let [force] = json_body::strict_optional_object(&body, &["force"])?;
     let id = plan_id(&id)?;
     if !json_body::flag(force, "force")? {

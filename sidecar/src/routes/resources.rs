@@ -1,7 +1,7 @@
 //! `/api/v1/resources/…`: message counts by queue, `namespace` and `task`.
 
 use super::activity::{merge, per_second};
-use super::context::{Context, HandlerResult, json, ok, sampled};
+use super::context::{Context, HandlerResult, json, ok};
 use super::counts;
 use crate::database::Statement;
 use crate::error::Problem;
@@ -9,25 +9,10 @@ use crate::json::rows;
 use crate::metrics::minutes::this_minute;
 use crate::metrics::tally::Tally;
 use crate::samples;
-use crate::state::Shared;
 use crate::timestamps;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::get;
 use serde_json::{Value, json as value};
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/resources/queues", sampled(samples::QUEUES))
-        .route("/api/v1/resources/queues/{queue}", get(queue).delete(drop_queue))
-        .route("/api/v1/resources/queues/{queue}/depth", get(depth))
-        .route("/api/v1/resources/queues/{queue}/partitions", get(partitions))
-        .route("/api/v1/resources/find", get(find))
-        .route("/api/v1/resources/overview", get(overview))
-        .route("/api/v1/resources/namespaces", get(|context| sums(context, "namespaces")))
-        .route("/api/v1/resources/tasks", get(|context| sums(context, "tasks")))
-}
 
 pub const QUEUE: Statement = include_str!("../../sql/queue.sql");
 /// Maximum number of partitions on one page of a queue's status.
@@ -38,11 +23,15 @@ const FIND: Statement = "SELECT queen.find_names($1)::text";
 const DROP: Statement = "SELECT queen.drop_queue($1)::text";
 
 /// Responds with the message counts for each value of the queue option `namespace` or `task`.
-async fn sums(context: Context, key: &str) -> HandlerResult {
+pub async fn sums(context: Context, key: &str) -> HandlerResult {
     Ok(ok(&value!({ key: counts::all(&context).await?.result[key] })))
 }
 
-async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn queues(context: Context) -> HandlerResult {
+    Ok(ok(&context.app.samples.get(context.caller.tenant, samples::QUEUES, &[]).await?.result))
+}
+
+pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let mut page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
     let queues = context.app.samples.get(context.caller.tenant, samples::QUEUES, &[]).await?;
     let queue = page["queue"].take();
@@ -56,7 +45,7 @@ async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
 }
 
 /// Responds with the number of messages that a consumer group has not settled.
-async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, DEPTH, &[Some(queue), context.text("group")]).await?;
     // Write the totals before the partitions, because client scripts take the first `pending` in the response as the
     // total.
@@ -68,7 +57,7 @@ async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
 
 /// Responds with a queue's consumer groups, and with one group's lag in each partition. The query parameter `group`
 /// defaults to the group with the largest lag.
-async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let order = context.text("order").unwrap_or_else(|| "behind".to_owned());
     if !["behind", "name"].contains(&order.as_str()) {
         return Err(Problem::bad_request("the parameter order must have the value behind or name"));
@@ -81,11 +70,11 @@ async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResul
 }
 
 /// Responds with the queues, consumer groups and partitions whose names begin with `prefix`.
-async fn find(context: Context) -> HandlerResult {
+pub async fn find(context: Context) -> HandlerResult {
     context.query(FIND, &[&context.text("prefix").unwrap_or_default()]).await
 }
 
-async fn overview(context: Context) -> HandlerResult {
+pub async fn overview(context: Context) -> HandlerResult {
     let last = this_minute() - 1;
     let minutes = context.app.metrics.minutes.get(Some(context.caller.tenant), last..=last);
     let total = minutes.first().map_or_else(Tally::default, |minute| minute.total);
@@ -101,7 +90,7 @@ async fn overview(context: Context) -> HandlerResult {
     Ok(ok(&merge(sample.result["overview"].clone(), more)))
 }
 
-async fn drop_queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn drop_queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let existed = context.change(DROP, &[&queue]).await?;
     let mut body = value!({ "deleted": existed, "queue": queue, "existed": existed });
     if existed == false {

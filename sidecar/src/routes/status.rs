@@ -12,25 +12,13 @@ use crate::metrics::Operation;
 use crate::metrics::minutes::Minute;
 use crate::state::Shared;
 use crate::timestamps;
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use serde_json::{Value, json};
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/status", get(overall))
-        .route("/api/v1/status/queues", get(queues))
-        .route("/api/v1/status/queues/{queue}", get(queue))
-        .route("/api/v1/status/analytics", get(analytics))
-        .route("/api/v1/status/buffers", get(buffers))
-        .route("/api/v1/stats/refresh", post(refresh))
-}
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
-async fn overall(context: Context) -> HandlerResult {
+pub async fn overall(context: Context) -> HandlerResult {
     let wanted = ["queue", "namespace", "task"].map(|name| context.text(name));
     let sample = counts::all(&context).await?;
     let is_wanted = |queue: &&Value| {
@@ -85,7 +73,7 @@ async fn overall(context: Context) -> HandlerResult {
     }))))
 }
 
-async fn queues(context: Context) -> HandlerResult {
+pub async fn queues(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(100);
     let [prefix, namespace, task] = ["prefix", "namespace", "task"].map(|name| context.text(name));
     let sample = counts::all(&context).await?;
@@ -112,13 +100,13 @@ async fn queues(context: Context) -> HandlerResult {
     Ok(ok(&json!({ "queues": page, "pagination": { "limit": limit, "offset": offset, "total": total } })))
 }
 
-async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
     let totals = json!({ "totals": { "messages": page["totals"] } });
     Ok(ok(&merge(page, totals)))
 }
 
-async fn analytics(context: Context) -> Response {
+pub async fn analytics(context: Context) -> Response {
     let activity = Activity::of(&context);
     let point = |minute: &Minute| {
         let messages = minute.tally(context.param("queue")).push_messages;
@@ -129,7 +117,7 @@ async fn analytics(context: Context) -> Response {
     ok(&json!({ "dataPoints": points, "interval": "minute", "from": from, "to": to }))
 }
 
-async fn buffers(State(app): State<Shared>) -> Response {
+pub async fn buffers(State(app): State<Shared>) -> Response {
     let (buffer, database) = tokio::join!(buffer_status(&app), app.database.health());
     ok(&json!({
         "pending": buffer.pending, "failed": buffer.failed_files, "dbHealthy": database.is_connected, "worker": 0,
@@ -138,7 +126,7 @@ async fn buffers(State(app): State<Shared>) -> Response {
 
 /// Returns the current numbers of queues and partitions. Despite its name, this route refreshes nothing, because queen
 /// counts messages on demand.
-async fn refresh(context: Context) -> HandlerResult {
+pub async fn refresh(context: Context) -> HandlerResult {
     let sample = counts::all(&context).await?;
     let overview = &sample.result["overview"];
     Ok(ok(&json!({

@@ -6,26 +6,11 @@ use crate::error::Problem;
 use crate::http::json_body;
 use crate::maintenance::{BufferStatus, Switch};
 use crate::state::Shared;
-use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode};
-use axum::response::{Redirect, Response};
-use axum::routing::{get, post};
+use axum::response::Response;
 use bytes::Bytes;
 use serde_json::json as value;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/system/maintenance", get(maintenance).post(turn_pushes))
-        .route("/api/v1/system/maintenance/pop", get(pop_maintenance).post(turn_pops))
-        .route("/api/v1/system/shared-state", get(|app| shared_state(app, "single_node_segments_broker")))
-        .route("/internal/api/notify", post(notify))
-        .route("/internal/api/shared-state/stats", get(|app| shared_state(app, "no_peers")))
-        .route("/internal/api/inter-instance/stats", get(|app| shared_state(app, "no_peers")))
-        .route("/auth/me", get(me))
-        .route("/auth/login", get(|| async { Redirect::to("/") }))
-        .route("/auth/logout", post(|| async { ok(&value!({ "ok": true })) }))
-}
 
 /// Returns the state of the push buffer.
 pub async fn buffer_status(app: &Shared) -> BufferStatus {
@@ -33,7 +18,7 @@ pub async fn buffer_status(app: &Shared) -> BufferStatus {
     tokio::task::spawn_blocking(move || app.maintenance.status()).await.unwrap_or_default()
 }
 
-async fn maintenance(State(app): State<Shared>) -> Response {
+pub async fn maintenance(State(app): State<Shared>) -> Response {
     let (buffer, database) = tokio::join!(buffer_status(&app), app.database.health());
     ok(&value!({
         "maintenanceMode": app.maintenance.pushes_paused(),
@@ -55,7 +40,7 @@ async fn maintenance(State(app): State<Shared>) -> Response {
     }))
 }
 
-async fn turn_pushes(State(app): State<Shared>, body: Bytes) -> HandlerResult {
+pub async fn turn_pushes(State(app): State<Shared>, body: Bytes) -> HandlerResult {
     let is_on = turn(&app, Switch::Pushes, &body).await?;
     let buffer = buffer_status(&app).await;
     Ok(ok(&value!({
@@ -70,7 +55,7 @@ async fn turn_pushes(State(app): State<Shared>, body: Bytes) -> HandlerResult {
     })))
 }
 
-async fn pop_maintenance(State(app): State<Shared>) -> Response {
+pub async fn pop_maintenance(State(app): State<Shared>) -> Response {
     let is_on = app.maintenance.pops_paused();
     ok(&value!({
         "popMaintenanceMode": is_on,
@@ -82,7 +67,7 @@ async fn pop_maintenance(State(app): State<Shared>) -> Response {
     }))
 }
 
-async fn turn_pops(State(app): State<Shared>, body: Bytes) -> HandlerResult {
+pub async fn turn_pops(State(app): State<Shared>, body: Bytes) -> HandlerResult {
     let is_on = turn(&app, Switch::Pops, &body).await?;
     Ok(ok(&value!({
         "popMaintenanceMode": is_on,
@@ -121,7 +106,7 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
 
 /// Responds that this sidecar shares no state with other sidecars. Unlike the servers of a Queen MQ cluster, sidecars
 /// coordinate only through PostgreSQL.
-async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Response {
+pub async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Response {
     ok(&value!({
         "enabled": false,
         "reason": reason,
@@ -130,7 +115,7 @@ async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Respon
     }))
 }
 
-async fn notify(context: Context, body: Bytes) -> HandlerResult {
+pub async fn notify(context: Context, body: Bytes) -> HandlerResult {
     let [queue] = json_body::object(json_body::text(&body)?, &["queue"])?;
     let queue = json_body::string(queue, "queue")?.ok_or_else(|| Problem::bad_request("queue is required"))?;
     context.app.pops.notify(context.caller.tenant, &queue);
@@ -148,7 +133,7 @@ const ROLES: [(&str, Method, &str, &[&str]); 4] = [
 
 /// Returns the name and the rights of the caller. Checks the token here, because the middleware does not check tokens
 /// for this public route.
-async fn me(context: Context, headers: HeaderMap) -> Response {
+pub async fn me(context: Context, headers: HeaderMap) -> Response {
     let app = &context.app;
     for (role, method, path, levels) in ROLES {
         if let Ok(identity) = app.auth.authorize(&method, path, &headers).await {

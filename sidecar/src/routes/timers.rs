@@ -4,20 +4,9 @@ use super::context::{Context, HandlerResult, json};
 use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/timers", post(apply))
-        .route("/api/v1/timers/{queue}", get(list_or_count))
-        // The key of a scheduled message can contain slashes.
-        .route("/api/v1/timers/{queue}/{*timerKey}", get(find).delete(cancel))
-}
 
 const APPLY: Statement = "SELECT queen.timers_json($1, $2)";
 const CANCEL: Statement = "SELECT queen.timers_json(json_build_array(json_build_object( \
@@ -28,13 +17,13 @@ const COUNT: Statement = include_str!("../../sql/timer_count.sql");
 /// Maximum number of scheduled messages in a response.
 const MAX_LIST: i32 = 1000;
 
-async fn apply(context: Context, body: Bytes) -> HandlerResult {
+pub async fn apply(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
     json_body::check_json(text)?;
     call(&context, APPLY, &[&text, &context.caller.subject]).await
 }
 
-async fn cancel(context: Context, Path((queue, key)): Path<(String, String)>) -> HandlerResult {
+pub async fn cancel(context: Context, Path((queue, key)): Path<(String, String)>) -> HandlerResult {
     call(&context, CANCEL, &[&queue, &key, &context.text("txn")]).await
 }
 
@@ -54,11 +43,11 @@ fn with_code(error: CallError) -> Problem {
     }
 }
 
-async fn find(context: Context, Path((queue, key)): Path<(String, String)>) -> HandlerResult {
+pub async fn find(context: Context, Path((queue, key)): Path<(String, String)>) -> HandlerResult {
     context.query(FIND, &[&queue, &key, &context.is_redacted()?]).await
 }
 
-async fn list_or_count(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn list_or_count(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let refuse = |text| Err(Problem::bad_request(text).with_code("timers_bad_request"));
     match context.param("mode") {
         None => {

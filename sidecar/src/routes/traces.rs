@@ -5,27 +5,16 @@ use super::context::{Context, HandlerResult, json};
 use crate::database::{Param, Statement};
 use crate::error::Problem;
 use crate::http::{ids, json_body};
-use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/traces", post(record))
-        .route("/api/v1/traces/names", get(names))
-        .route("/api/v1/traces/by-name/{traceName}", get(by_name))
-        .route("/api/v1/traces/{partitionId}/{transactionId}", get(of_message))
-}
 
 const RECORD: Statement = "SELECT queen.record_trace($1, $2, $3::text::json, $4, $5, $6)::text";
 const OF_MESSAGE: Statement = include_str!("../../sql/traces.sql");
 const BY_NAME: Statement = include_str!("../../sql/traces_by_name.sql");
 const NAMES: Statement = include_str!("../../sql/trace_names.sql");
 
-async fn record(context: Context, body: Bytes) -> HandlerResult {
+pub async fn record(context: Context, body: Bytes) -> HandlerResult {
     const KEYS: [&str; 6] = ["transactionId", "partitionId", "consumerGroup", "eventType", "data", "traceNames"];
     let fields = json_body::object(json_body::text(&body)?, &KEYS)?;
     let text = |n: usize| Ok::<_, Problem>(json_body::string(fields[n], KEYS[n])?.filter(|text| !text.is_empty()));
@@ -55,17 +44,17 @@ fn trace_names(raw: &str) -> Result<Vec<String>, Problem> {
     names.map_err(|_| Problem::bad_body("traceNames must be a list of strings"))
 }
 
-async fn of_message(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
+pub async fn of_message(context: Context, Path((partition, transaction_id)): Path<(String, String)>) -> HandlerResult {
     // If the partition id is invalid, respond as for an unknown partition: with an empty list of traces.
     context.query(OF_MESSAGE, &[&ids::parse(&partition).unwrap_or_default(), &transaction_id]).await
 }
 
-async fn by_name(context: Context, Path(name): Path<String>) -> HandlerResult {
+pub async fn by_name(context: Context, Path(name): Path<String>) -> HandlerResult {
     let (limit, offset) = context.page(100);
     context.query(BY_NAME, &[&name, &limit, &offset]).await
 }
 
-async fn names(context: Context) -> HandlerResult {
+pub async fn names(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(50);
     context.query(NAMES, &[&limit, &offset]).await
 }

@@ -4,20 +4,13 @@ use super::context::{Context, HandlerResult, json};
 use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
 use bytes::Bytes;
 use uuid::Uuid;
 
 const TRANSACTION: Statement = "SELECT queen.transaction_json($1, $2)";
 
-pub fn routes() -> Router<Shared> {
-    Router::new().route("/api/v1/transaction", post(transaction))
-}
-
-async fn transaction(context: Context, body: Bytes) -> HandlerResult {
+pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
     json_body::check_json(text)?;
     check_lengths(text)?;

@@ -25,7 +25,7 @@ fn router() -> Router {
 
 /// Returns the documented methods of each path.
 fn documented() -> BTreeMap<String, BTreeSet<String>> {
-    let document: Value = serde_json::from_str(DOCUMENT).unwrap();
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let paths = document["paths"].as_object().unwrap();
     paths
         .iter()
@@ -80,12 +80,12 @@ fn all_routes_are_documented() {
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let entries = folder.read_dir().unwrap().map(|entry| entry.unwrap().path());
     let files = entries.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
-    files.filter(|file| !file.ends_with("openapi/tests.rs")).collect()
+    files.filter(|file| !file.ends_with("openapi_tests.rs")).collect()
 }
 
 #[test]
 fn documented_levels_are_the_required_ones() {
-    let document: Value = serde_json::from_str(DOCUMENT).unwrap();
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let required = match required_level(&method.to_ascii_uppercase().parse().unwrap(), &concrete(path)) {
@@ -102,7 +102,7 @@ fn documented_levels_are_the_required_ones() {
 
 #[test]
 fn operations_are_described_completely() {
-    let document: Value = serde_json::from_str(DOCUMENT).unwrap();
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let mut ids = BTreeSet::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -140,7 +140,7 @@ fn all_references_can_be_resolved() {
             _ => {}
         }
     }
-    let document: Value = serde_json::from_str(DOCUMENT).unwrap();
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let mut found = Vec::new();
     references(&document, &mut found);
     assert!(!found.is_empty());
