@@ -3,10 +3,11 @@
 //! PostgreSQL coordinates the background work, so several sidecars and background workers can run it at the same time.
 //! Background work has its own database connection, because the pool is for short calls.
 
-use crate::database::Statement;
+use crate::database::{Call, CallKind, Param, Statement};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use crate::metrics::tally::Tally;
+use crate::samples::SAMPLE_TIMEOUT;
 use crate::state::Shared;
 use std::time::{Duration, Instant};
 use time::OffsetDateTime;
@@ -34,11 +35,12 @@ pub async fn count_waiting_pops(app: Shared) {
 /// Records the message counts of all consumer groups every minute, for the history charts. If there are several
 /// sidecars, PostgreSQL lets only one of them record the message counts.
 pub async fn record_counts(app: Shared) {
-    let all_tenants = app.config.tenancy_header;
+    let all_tenants: [Param<'_>; 1] = [&app.config.tenancy_header];
     loop {
         let second = OffsetDateTime::now_utc().unix_timestamp().rem_euclid(60) as u64;
         tokio::time::sleep(Duration::from_secs(60 - second)).await;
-        if let Err(error) = app.database.sample(Tenant::default(), RECORD_COUNTS, &[&all_tenants]).await {
+        let call = Call::new(CallKind::Expensive, Tenant::default(), RECORD_COUNTS, &all_tenants);
+        if let Err(error) = app.database.call_with(Call { timeout: SAMPLE_TIMEOUT, ..call }).await {
             tracing::debug!(%error, "the message counts of this minute were not recorded");
         }
     }
@@ -85,7 +87,7 @@ async fn run_due(
 ) -> Result<Duration, CallError> {
     let client = match client {
         Some(client) => client,
-        None => client.insert(app.database.connect().await?),
+        None => client.insert(app.database.target.connect().await?),
     };
     // Run no replay plans during push maintenance, because replayed messages cannot go to the push buffer.
     if !app.maintenance.pushes_paused() {

@@ -4,7 +4,7 @@
 //! seconds. The result of a slow query is cached for [`REUSE_FACTOR`] times the query's duration. Each slow, cached
 //! query uses at most a tenth of a CPU core in PostgreSQL, however many clients ask.
 
-use crate::database::{Database, Param, Statement};
+use crate::database::{Call, CallKind, Database, Param, Statement};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use serde_json::Value;
@@ -31,6 +31,8 @@ pub const RECENT_HISTORY: Statement =
 /// `MAX_PARTITIONS`, and `lagging.sql` hard-codes `MAX_PARTITIONS + 1`.
 pub const MAX_PARTITIONS: usize = 1000;
 
+/// Timeout of statistics queries. It is long, because all clients share their results.
+pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const REUSE_FACTOR: u32 = 10;
 /// Minimum time to cache the result of [`RECENT_HISTORY`], which changes only once a minute.
@@ -141,7 +143,8 @@ impl Samples {
     ) -> Result<Arc<Sample>, CallError> {
         let began = Instant::now();
         let params: Vec<Param<'_>> = params.iter().map(|param| param as Param<'_>).collect();
-        let text = self.database.sample(tenant, statement, &params).await?;
+        let call = Call { timeout: SAMPLE_TIMEOUT, ..Call::new(CallKind::Expensive, tenant, statement, &params) };
+        let text = self.database.call_with(call).await?;
         let result = serde_json::from_str(&text).map_err(|error| {
             tracing::error!(%error, "the database returned an unexpected result");
             CallError::Lost

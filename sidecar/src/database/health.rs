@@ -27,8 +27,7 @@ impl DatabaseHealth {
 
     pub fn from_row(row: &Row) -> Result<DatabaseHealth, tokio_postgres::Error> {
         let extension: Option<String> = row.try_get(0)?;
-        let (exists, is_callable, is_writable): (bool, bool, bool) =
-            (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
+        let (exists, is_callable, is_writable) = (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
         let problem = match (&extension, exists, is_callable, is_writable) {
             (None, ..) => Some(NO_EXTENSION),
             (_, false, ..) => Some(OLD_EXTENSION),

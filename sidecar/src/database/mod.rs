@@ -30,11 +30,9 @@ use target::CONNECT_TIMEOUT;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_postgres::types::Type;
-use tokio_postgres::{Error, NoTls, Row};
+use tokio_postgres::{Error, Row};
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout of the statistics queries that the sidecar caches.
-const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -61,7 +59,8 @@ pub type Param<'a> = &'a (dyn SqlParam + Sync);
 #[derive(Clone)]
 pub struct Database {
     pool: Pool,
-    target: Arc<Target>,
+    /// Opens connections that do not belong to the pool, for calls that take long.
+    pub target: Arc<Target>,
     prepares_statements: bool,
     /// Maximum time to wait for a database connection.
     connection_wait: Duration,
@@ -69,25 +68,27 @@ pub struct Database {
     /// Lets expensive queries use at most half of the connection pool, so that they do not delay pushes and pops.
     browsing: Arc<Semaphore>,
     may_be_router: Arc<AtomicBool>,
-    problems: Arc<ProblemLog>,
+    pub problems: Arc<ProblemLog>,
 }
 
-struct Call<'a> {
-    sql: &'a str,
-    params: &'a [Param<'a>],
-    /// The tenant and the actor to set for the transaction. A statement without `settings` is faster, because it needs
-    /// no `BEGIN` and `COMMIT`.
-    settings: Option<[String; 2]>,
-    plan: Plan,
-    timeout: Duration,
-    browsing: Option<OwnedSemaphorePermit>,
+pub struct Call<'a> {
+    pub kind: CallKind,
+    pub tenant: Tenant,
+    /// The name of the caller in the audit log, or `None` for the name of the sidecar's login.
+    pub actor: Option<&'a str>,
+    pub sql: &'a str,
+    pub params: &'a [Param<'a>],
+    pub timeout: Duration,
 }
 
-enum Plan {
-    /// PostgreSQL plans the statement once for each connection.
-    Prepared,
-    /// PostgreSQL plans the statement on every call, because a cached query plan can become very slow as tables grow.
-    New,
+#[derive(Clone, Copy, PartialEq)]
+pub enum CallKind {
+    /// A call such as a push or a pop. For the default tenant, it saves `BEGIN`, [`SETTINGS`] and `COMMIT`.
+    Frequent,
+    Ordinary,
+    /// A call that reads many rows. Such calls may use only half of the connection pool. PostgreSQL plans them each
+    /// time, because a cached query plan can become very slow as tables grow.
+    Expensive,
 }
 
 enum Query<'a> {
@@ -100,10 +101,7 @@ impl Database {
     pub fn new(config: &Config) -> Result<Database, String> {
         let target = Target::new(&config.database_url, "queen-sidecar")?;
         let recycling = ManagerConfig { recycling_method: RecyclingMethod::Fast };
-        let manager = match &target.tls {
-            Some(tls) => Manager::from_config(target.config.clone(), tls.clone(), recycling),
-            None => Manager::from_config(target.config.clone(), NoTls, recycling),
-        };
+        let manager = Manager::from_config(target.config.clone(), target.tls.clone(), recycling);
         let limit = Some(CONNECT_TIMEOUT);
         let pool = Pool::builder(manager)
             .max_size(usize::from(config.pool_size))
@@ -126,47 +124,13 @@ impl Database {
     /// Calls an SQL function for a tenant, and returns its result as text. After an error, the database is unchanged,
     /// except that [`CallError::Lost`] leaves the outcome unknown.
     pub async fn call(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
-        let mut call = Call::new(statement, params, tenant, None);
-        if tenant == Tenant::default() {
-            call.settings = None;
-        }
-        Ok(text(self.run(call).await?)?.unwrap_or_default())
+        self.call_with(Call::new(CallKind::Frequent, tenant, statement, params)).await
     }
 
-    /// Calls an SQL function like [`Database::call`], with `actor` as the name of the caller in the audit log. If
-    /// `actor` is `None`, the audit log contains the name of the sidecar's login.
-    pub async fn call_as(
-        &self,
-        tenant: Tenant,
-        actor: Option<&str>,
-        statement: Statement,
-        params: &[Param<'_>],
-    ) -> Result<String, CallError> {
-        Ok(text(self.run(Call::new(statement, params, tenant, actor)).await?)?.unwrap_or_default())
-    }
-
-    /// Like [`Database::call_as`], but for expensive SQL functions, which may use only half of the connection pool.
-    pub async fn plan_as(
-        &self,
-        tenant: Tenant,
-        actor: Option<&str>,
-        statement: Statement,
-        params: &[Param<'_>],
-    ) -> Result<String, CallError> {
-        let call = Call::new(statement, params, tenant, actor).browsing(self.browsing_permit().await?);
-        Ok(text(self.run(call).await?)?.unwrap_or_default())
-    }
-
-    /// Calls an SQL function like [`Database::call`], but cancels it after `timeout`.
-    pub async fn call_within(
-        &self,
-        timeout: Duration,
-        tenant: Tenant,
-        statement: Statement,
-        params: &[Param<'_>],
-    ) -> Result<String, CallError> {
-        let call = Call { timeout, ..Call::new(statement, params, tenant, None) };
-        Ok(text(self.run(call.browsing(self.browsing_permit().await?)).await?)?.unwrap_or_default())
+    /// Like [`Database::call`], but lets the caller choose the kind of call, the actor and the timeout.
+    pub async fn call_with(&self, call: Call<'_>) -> Result<String, CallError> {
+        let Some(row) = self.run(call).await? else { return Ok(String::new()) };
+        Ok(row.try_get::<_, Option<String>>(0)?.unwrap_or_default())
     }
 
     /// Runs a query that returns a list, up to a size limit. Fails if the query result exceeds [`MAX_LISTING_BYTES`],
@@ -184,16 +148,6 @@ impl Database {
         params: &[Param<'_>],
     ) -> Result<Option<String>, CallError> {
         self.read(usize::MAX, tenant, statement, params).await
-    }
-
-    /// Runs a statistics query with a timeout of ten minutes, because all clients share its cached result.
-    pub async fn sample(
-        &self,
-        tenant: Tenant,
-        statement: Statement,
-        params: &[Param<'_>],
-    ) -> Result<String, CallError> {
-        self.call_within(SAMPLE_TIMEOUT, tenant, statement, params).await
     }
 
     /// Runs a query. If the query result exceeds [`MAX_UNRESERVED_BYTES`], reserves memory and runs the query again.
@@ -215,8 +169,8 @@ impl Database {
         loop {
             let limit_param = i64::try_from(limit).unwrap_or(i64::MAX);
             let params = [params, &[&limit_param]].concat();
-            let call = Call { sql: &sql, ..Call::new(statement, &params, tenant, None) };
-            let Some(row) = self.run(call.browsing(self.browsing_permit().await?)).await? else { return Ok(None) };
+            let call = Call::new(CallKind::Expensive, tenant, &sql, &params);
+            let Some(row) = self.run(call).await? else { return Ok(None) };
             let bytes = match (row.try_get::<_, Option<String>>(0)?, row.try_get::<_, Option<i32>>(1)?) {
                 (None, Some(bytes)) => usize::try_from(bytes).unwrap_or(usize::MAX),
                 (text, _) => return Ok(Some(text.unwrap_or_default())),
@@ -265,9 +219,10 @@ impl Database {
         })
     }
 
-    async fn run(&self, mut call: Call<'_>) -> Result<Option<Row>, CallError> {
+    async fn run(&self, call: Call<'_>) -> Result<Option<Row>, CallError> {
+        let browsing = if call.kind == CallKind::Expensive { Some(self.browsing_permit().await?) } else { None };
         let connection = Some(self.connection().await?);
-        let mut active = ActiveConnection { connection, target: self.target.clone(), browsing: call.browsing.take() };
+        let mut active = ActiveConnection { connection, target: self.target.clone(), browsing };
         let (result, was_cancelled) = {
             let Some(connection) = &active.connection else { return Err(CallError::NoConnection) };
             let mut result = pin!(self.execute(connection, &call));
@@ -307,12 +262,16 @@ impl Database {
     }
 
     async fn execute(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, Error> {
-        let query = match call.plan {
-            Plan::Prepared => self.prepare(connection, call.sql, call.params).await?,
-            Plan::New => Query::Text(call.sql),
+        let query = match call.kind {
+            CallKind::Frequent | CallKind::Ordinary => self.prepare(connection, call.sql, call.params).await?,
+            CallKind::Expensive => Query::Text(call.sql),
         };
-        let Some([tenant, actor]) = &call.settings else { return query.run(connection, call.params).await };
-        let settings: [Param<'_>; 2] = [tenant, actor];
+        // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
+        let tenant = (call.tenant != Tenant::default()).then(|| call.tenant.0.to_string());
+        if tenant.is_none() && call.kind == CallKind::Frequent {
+            return query.run(connection, call.params).await;
+        }
+        let settings: [Param<'_>; 2] = [&tenant, &call.actor];
         let set = self.prepare(connection, SETTINGS, &settings).await?;
         // Send `BEGIN`, the settings, the query and `COMMIT` without waiting for results, to save round trips.
         let (begun, set, row, committed) = tokio::join!(
@@ -368,17 +327,6 @@ impl Database {
         }
     }
 
-    /// Logs a database problem, unless it was already logged in the last minute.
-    pub fn warn(&self, problem: &'static str, error: &Error) {
-        self.problems.warn(problem, Some(errors::describe(error)));
-    }
-
-    /// Opens a connection that does not belong to the pool, for calls that take long. The connection is closed when the
-    /// returned client is dropped.
-    pub async fn connect(&self) -> Result<tokio_postgres::Client, Error> {
-        self.target.connect().await
-    }
-
     /// Returns the pool's size, its number of idle connections, and its number of waiting callers.
     pub fn pool_status(&self) -> (usize, usize, usize) {
         let status = self.pool.status();
@@ -387,21 +335,8 @@ impl Database {
 }
 
 impl<'a> Call<'a> {
-    fn new(statement: Statement, params: &'a [Param<'a>], tenant: Tenant, actor: Option<&str>) -> Call<'a> {
-        // Leave `queen.tenant` unset for the default tenant, because the sidecar's login may lack the right to set it.
-        let tenant = if tenant == Tenant::default() { String::new() } else { tenant.0.to_string() };
-        Call {
-            sql: statement,
-            params,
-            settings: Some([tenant, actor.unwrap_or_default().to_owned()]),
-            plan: Plan::Prepared,
-            timeout: STATEMENT_TIMEOUT,
-            browsing: None,
-        }
-    }
-
-    fn browsing(self, permit: OwnedSemaphorePermit) -> Call<'a> {
-        Call { browsing: Some(permit), plan: Plan::New, ..self }
+    pub fn new(kind: CallKind, tenant: Tenant, sql: &'a str, params: &'a [Param<'a>]) -> Call<'a> {
+        Call { kind, tenant, actor: None, sql, params, timeout: STATEMENT_TIMEOUT }
     }
 }
 
@@ -415,10 +350,6 @@ impl Query<'_> {
             Query::Text(sql) => connection.query_typed_opt(sql, &typed(params)).await,
         }
     }
-}
-
-fn text(row: Option<Row>) -> Result<Option<String>, Error> {
-    row.map_or(Ok(None), |row| row.try_get(0))
 }
 
 /// A database connection that cancels its running statement when dropped. The connection keeps its pool slot until the

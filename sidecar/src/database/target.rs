@@ -1,10 +1,10 @@
 //! Opens connections to PostgreSQL.
 
+use super::connection_string;
 use super::tls;
-use super::{connection_string, errors};
 use std::time::Duration;
-use tokio_postgres::config::{Host, TargetSessionAttrs};
-use tokio_postgres::{CancelToken, Client, Config, Error, NoTls};
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
+use tokio_postgres::{CancelToken, Client, Config, Error};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// Maximum time to wait for a new connection, and for PostgreSQL to cancel a statement.
@@ -20,8 +20,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Clone)]
 pub struct Target {
     pub config: Config,
-    /// The settings for encrypting connections, or `None` for a Unix socket, whose connections are never encrypted.
-    pub tls: Option<MakeRustlsConnect>,
+    pub tls: MakeRustlsConnect,
 }
 
 impl Target {
@@ -45,42 +44,26 @@ impl Target {
         config.keepalives_interval(KEEPALIVE_INTERVAL);
         config.tcp_user_timeout(SILENCE_TIMEOUT);
         let is_local = config.get_hosts().iter().all(|host| matches!(host, Host::Unix(_)));
-        let tls = if is_local { None } else { Some(tls::connector(&trust)?) };
-        Ok(Target { config, tls })
+        if is_local && config.get_ssl_mode() == SslMode::Prefer {
+            // PostgreSQL never encrypts connections through a Unix socket.
+            config.ssl_mode(SslMode::Disable);
+        }
+        Ok(Target { config, tls: tls::connector(&trust)? })
     }
 
     /// Opens a connection that ends when the returned client is dropped.
     pub async fn connect(&self) -> Result<Client, Error> {
-        match &self.tls {
-            Some(tls) => {
-                let (client, connection) = self.config.connect(tls.clone()).await?;
-                tokio::spawn(connection);
-                Ok(client)
-            }
-            None => {
-                let (client, connection) = self.config.connect(NoTls).await?;
-                tokio::spawn(connection);
-                Ok(client)
-            }
-        }
+        let (client, connection) = self.config.connect(self.tls.clone()).await?;
+        tokio::spawn(connection);
+        Ok(client)
     }
 
     /// Asks PostgreSQL to cancel the running statement of a connection.
     pub async fn cancel(&self, token: CancelToken) {
-        let cancel = async {
-            match &self.tls {
-                Some(tls) => token.cancel_query(tls.clone()).await,
-                None => token.cancel_query(NoTls).await,
-            }
-        };
-        _ = tokio::time::timeout(CONNECT_TIMEOUT, cancel).await;
+        _ = tokio::time::timeout(CONNECT_TIMEOUT, token.cancel_query(self.tls.clone())).await;
     }
 
     pub fn address(&self) -> String {
         connection_string::address(&self.config)
-    }
-
-    pub fn describe(&self, error: &Error) -> String {
-        format!("{}: {}", self.address(), errors::describe(error))
     }
 }

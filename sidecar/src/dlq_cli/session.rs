@@ -1,6 +1,6 @@
 //! Connects the `queen dlq` commands to the database, and prints their output.
 
-use crate::database::{Param, Statement, Target, typed};
+use crate::database::{Param, Statement, Target, errors, typed};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use serde::Serialize;
 use serde_json::Value;
@@ -23,7 +23,7 @@ impl Session {
         let target = Target::new(url, "queen dlq").map_err(Failure::usage)?;
         let client = target.connect().await.map_err(|error| {
             let hint = error.as_db_error().and_then(|db| db.hint()).map(|hint| format!("\nhint: {hint}"));
-            let reason = target.describe(&error);
+            let reason = format!("{}: {}", target.address(), errors::describe(&error));
             Failure::failed(format!("cannot connect to the database {reason}{}", hint.unwrap_or_default()))
         })?;
         Ok(Session { client, prints_json })

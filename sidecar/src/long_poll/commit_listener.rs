@@ -2,6 +2,7 @@
 
 use super::Pops;
 use super::next_delivery::{self, Which};
+use crate::database::errors;
 use crate::http::tenant::Tenant;
 use serde::Deserialize;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub async fn listen(pops: Pops) {
     let mut pause = RECONNECT_PAUSE[0];
     while !*pops.0.is_closing.borrow() {
         if let Err(error) = listen_once(&pops, &mut pause).await {
-            pops.0.database.warn("cannot listen for commits; retrying", &error);
+            pops.0.database.problems.warn("cannot listen for commits; retrying", Some(errors::describe(&error)));
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(RECONNECT_PAUSE[1]);
@@ -46,7 +47,7 @@ pub async fn listen(pops: Pops) {
 }
 
 async fn listen_once(pops: &Pops, pause: &mut Duration) -> Result<(), tokio_postgres::Error> {
-    let client = pops.0.database.connect().await?;
+    let client = pops.0.database.target.connect().await?;
     let mut position: Option<String> = None;
     loop {
         // Stop listening for commits while no pop is waiting. `queen.wait_changes` misses no commit, because it resumes

@@ -2,7 +2,7 @@
 
 use super::Pops;
 use super::pop::{PopRequest, Target};
-use crate::database::Statement;
+use crate::database::{Call, CallKind, Param, Statement};
 use crate::http::tenant::Tenant;
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -68,7 +68,9 @@ impl Pops {
 
     /// Returns the time until the next check of the queue, or `None` if the pop should run now.
     async fn pause_for_more(&self, request: &PopRequest, queue: &String, began: Instant) -> Option<Duration> {
-        let state = self.0.database.call_as(request.tenant, None, QUERY, &[queue, &request.group]).await.ok()?;
+        let params: [Param<'_>; 2] = [queue, &request.group];
+        let call = Call::new(CallKind::Ordinary, request.tenant, QUERY, &params);
+        let state = self.0.database.call_with(call).await.ok()?;
         let QueueState { min_wait, pending } = serde_json::from_str(&state).ok()?;
         if min_wait == 0 {
             self.0.without_min_wait.insert(request.tenant, queue);

@@ -2,14 +2,14 @@
 
 use super::activity::{Activity, counts, merge, queue_point, round};
 use super::context::{Context, HandlerResult, ok};
-use super::counts::{self, sum};
+use super::counts::sum;
 use crate::database::Statement;
 use crate::error::Problem;
 use crate::json::rows;
 use crate::metrics::minutes::Minute;
 use crate::metrics::process;
 use crate::metrics::tally::Tally;
-use crate::samples::{LAST_WRITTEN, MAX_PARTITIONS, RECENT_HISTORY};
+use crate::samples::{COUNTS, LAST_WRITTEN, MAX_PARTITIONS, RECENT_HISTORY};
 use crate::timestamps;
 use axum::response::Response;
 use serde_json::{Value, json};
@@ -63,7 +63,7 @@ pub async fn history(context: Context) -> HandlerResult {
     }
     let seconds = context.number::<u32>("seconds")?.unwrap_or(HOUR).min(MAX_HISTORY);
     let params = [queue, group, Some(seconds.to_string())];
-    Ok(ok(&context.app.samples.get(context.caller.tenant, RECENT_HISTORY, &params).await?.result))
+    Ok(ok(&context.sample(RECENT_HISTORY, &params).await?.result))
 }
 
 pub async fn workers(context: Context) -> Response {
@@ -144,7 +144,7 @@ fn group_by(context: &Context) -> Result<&str, Problem> {
 pub async fn workload(context: Context) -> HandlerResult {
     let group_by = group_by(&context)?;
     let activity = Activity::of(&context);
-    let sample = counts::all(&context).await?;
+    let sample = context.sample(COUNTS, &[]).await?;
     let mut groups = BTreeMap::<&str, Vec<&Value>>::new();
     for queue in rows(&sample.result, "queues").iter().take(MAX_QUEUES) {
         let key = if group_by == "queue" { "name" } else { group_by };
@@ -217,7 +217,7 @@ pub async fn dlq_signatures(context: Context) -> HandlerResult {
 pub async fn partition_liveness(context: Context) -> HandlerResult {
     let limit = context.number::<usize>("limit").ok().flatten().unwrap_or(100).clamp(1, MAX_PARTITIONS);
     let queue = context.text("queue");
-    let sample = context.app.samples.get(context.caller.tenant, LAST_WRITTEN, std::slice::from_ref(&queue)).await?;
+    let sample = context.sample(LAST_WRITTEN, std::slice::from_ref(&queue)).await?;
     let partitions: Vec<&Value> = sample.result.as_array().into_iter().flatten().take(limit).collect();
     Ok(ok(&json!({ "queue": queue, "partitions": partitions })))
 }

@@ -2,12 +2,12 @@
 
 use super::activity::merge;
 use super::context::{Context, HandlerResult, Params, ok};
-use super::counts::{self, Range};
+use super::counts;
 use crate::database::Statement;
 use crate::database::dead_letters::{GROUP, PAUSE_GROUP, RESUME_GROUP};
 use crate::error::Problem;
 use crate::http::json_body;
-use crate::samples::MAX_PARTITIONS;
+use crate::samples::{COUNTS, MAX_PARTITIONS};
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode};
 use bytes::Bytes;
@@ -29,13 +29,13 @@ const MORE: &str = "x-queen-more";
 const MIN_LAG_SECONDS: f64 = 3600.0;
 
 pub async fn list(context: Context) -> HandlerResult {
-    Ok(ok(&counts::all(&context).await?.result["groups"]))
+    Ok(ok(&context.sample(COUNTS, &[]).await?.result["groups"]))
 }
 
 pub async fn lagging(context: Context) -> HandlerResult {
     let min_lag = context.number::<f64>("minLagSeconds").ok().flatten().filter(|seconds| seconds.is_finite());
     let min_lag = Some(min_lag.unwrap_or(MIN_LAG_SECONDS).to_string());
-    let sample = context.app.samples.get(context.caller.tenant, LAGGING, &[min_lag]).await?;
+    let sample = context.sample(LAGGING, &[min_lag]).await?;
     let partitions = sample.result.as_array().map_or(&[][..], Vec::as_slice);
     let mut response = ok(&partitions.iter().take(MAX_PARTITIONS).cloned().collect());
     if partitions.len() > MAX_PARTITIONS {
@@ -45,7 +45,7 @@ pub async fn lagging(context: Context) -> HandlerResult {
 }
 
 pub async fn one(context: Context, Path(group): Path<String>) -> HandlerResult {
-    let Range { after, limit } = Range::of(&context);
+    let (after, limit) = counts::range(&context);
     context.query(ONE, &[&group, &context.text("queue"), &after, &limit]).await
 }
 

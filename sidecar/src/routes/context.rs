@@ -1,25 +1,25 @@
 //! Gives HTTP handlers access to the caller, the query parameters and PostgreSQL.
 
-use crate::database::{Param, Statement};
+use crate::database::{Call, CallKind, Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::caller::Caller;
 use crate::http::ids;
+use crate::samples::Sample;
 use crate::state::Shared;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
 /// Maximum number of entries on one page of a list.
 const MAX_PAGE: i32 = 10_000;
-
-/// Error text for a queue that does not exist, as in Queen MQ.
-pub const NO_QUEUE: &str = "Queue not found";
 
 pub type HandlerResult = Result<Response, Problem>;
 pub type Params = HashMap<String, String>;
@@ -118,19 +118,26 @@ impl Context {
 
     /// Calls an SQL function that changes something, and returns its JSON. The audit log names the caller as the actor.
     pub async fn change(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
-        let (tenant, actor) = (self.caller.tenant, self.caller.subject.as_deref());
-        parse(&self.app.database.call_as(tenant, actor, statement, params).await?)
+        self.call(CallKind::Ordinary, statement, params).await
     }
 
-    /// Like [`Context::change`], but for SQL functions that read many rows.
-    pub async fn change_many(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
-        let (tenant, actor) = (self.caller.tenant, self.caller.subject.as_deref());
-        parse(&self.app.database.plan_as(tenant, actor, statement, params).await?)
+    /// Like [`Context::change`], but for any kind of call. Returns null if the SQL function returns nothing.
+    pub async fn call(&self, kind: CallKind, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
+        let call = Call::new(kind, self.caller.tenant, statement, params);
+        let result = self.app.database.call_with(Call { actor: self.caller.subject.as_deref(), ..call }).await?;
+        if result.is_empty() { Ok(Value::Null) } else { serde_json::from_str(&result).map_err(|_| CallError::Lost) }
     }
-}
 
-fn parse(result: &str) -> Result<Value, CallError> {
-    serde_json::from_str(result).map_err(|_| CallError::Lost)
+    /// Runs a query, and parses its JSON. Never uses the result of another client.
+    pub async fn read<T: DeserializeOwned>(&self, statement: Statement, params: &[Param<'_>]) -> Result<T, CallError> {
+        let result = self.app.database.query(self.caller.tenant, statement, params).await?;
+        serde_json::from_str(&result).map_err(|_| CallError::Lost)
+    }
+
+    /// Returns the result of a slow query, from the cache if possible.
+    pub async fn sample(&self, statement: Statement, params: &[Option<String>]) -> Result<Arc<Sample>, CallError> {
+        self.app.samples.get(self.caller.tenant, statement, params).await
+    }
 }
 
 pub fn json(status: StatusCode, body: impl Into<String>) -> Response {

@@ -1,50 +1,35 @@
 //! Reads the message counts of queues. A queue can have a million partitions, so totals are cached and partitions are
 //! listed page by page.
 
-use super::context::{Context, NO_QUEUE};
+use super::context::Context;
 use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
-use crate::samples::{self, Sample};
 use axum::http::StatusCode;
 use serde_json::Value;
-use std::sync::Arc;
 
 const DEFAULT_LIMIT: i32 = 1000;
 /// A special page size that makes a query return the totals of all partitions without listing them.
 const ALL_PARTITIONS: i32 = i32::MAX - 1;
 
-/// The requested page of a queue's partition list.
-pub struct Range {
-    /// The name of the last partition on the previous page, or `None` for the first page.
-    pub after: Option<String>,
-    pub limit: i32,
-}
-
-impl Range {
-    pub fn of(context: &Context) -> Range {
-        Range { after: context.text("after"), limit: context.page(DEFAULT_LIMIT).0.max(1) }
-    }
-}
-
-/// Returns the message counts of all queues and consumer groups.
-pub async fn all(context: &Context) -> Result<Arc<Sample>, CallError> {
-    context.app.samples.get(context.caller.tenant, samples::COUNTS, &[]).await
+/// Returns the requested page of a partition list: the last partition of the previous page, if any, and the page size.
+pub fn range(context: &Context) -> (Option<String>, i32) {
+    (context.text("after"), context.page(DEFAULT_LIMIT).0.max(1))
 }
 
 /// Reads one page of a queue's partition list. `totals` in the result counts the messages of all partitions. If the
 /// partition list has several pages, `totals` comes from a cache, because counting can take seconds. Returns 404 if the
 /// queue does not exist.
 pub async fn page(context: &Context, statement: Statement, params: &[Option<String>]) -> Result<Value, Problem> {
-    let Range { after, limit } = Range::of(context);
+    let (after, limit) = range(context);
     let with_range = |after: Option<String>, limit: i32| [params, &[after, Some(limit.to_string())]].concat();
     let first = with_range(after.clone(), limit);
     let first: Vec<Param<'_>> = first.iter().map(|param| param as Param<'_>).collect();
     let page = context.app.database.find(context.caller.tenant, statement, &first).await?;
-    let page = page.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, NO_QUEUE))?;
+    let page = page.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "Queue not found"))?;
     let mut page: Value = serde_json::from_str(&page).map_err(|_| CallError::Lost)?;
     if after.is_some() || !page["next"].is_null() {
         let all = with_range(None, ALL_PARTITIONS);
-        let all = context.app.samples.get(context.caller.tenant, statement, &all).await?;
+        let all = context.sample(statement, &all).await?;
         page["totals"] = all.result["totals"].clone();
     }
     Ok(page)

@@ -2,8 +2,8 @@
 
 use super::context::{Context, HandlerResult, ok};
 use super::dlq::check_maintenance;
-use crate::database::Param;
 use crate::database::dead_letters::{DISCARD, EVENTS, FAILURES, LIST, LIST_BY_PAYLOAD, NOTE, RECORD, REPAIR, STATS};
+use crate::database::{CallKind, Param};
 use crate::error::Problem;
 use crate::http::{ids, json_body};
 use axum::extract::Path;
@@ -74,14 +74,13 @@ pub async fn events(context: Context) -> HandlerResult {
 
 pub async fn discard(context: Context, body: Bytes) -> HandlerResult {
     let [.., dry_run] = json_body::strict_object(&body, &["ids", "cause", "note", "filter", "dryRun"])?;
-    let count = context.change_many(DISCARD, &[&json_body::text(&body)?]).await?;
+    let count = context.call(CallKind::Expensive, DISCARD, &[&json_body::text(&body)?]).await?;
     Ok(ok(&if dry_run == Some("true") { json!({ "matching": count }) } else { json!({ "discarded": count }) }))
 }
 
 pub async fn note(context: Context, body: Bytes) -> HandlerResult {
     json_body::strict_object(&body, &["queue", "group", "fingerprint", "note"])?;
-    let (tenant, actor) = (context.caller.tenant, context.caller.subject.as_deref());
-    context.app.database.call_as(tenant, actor, NOTE, &[&json_body::text(&body)?]).await?;
+    context.change(NOTE, &[&json_body::text(&body)?]).await?;
     Ok(ok(&json!({ "success": true })))
 }
 

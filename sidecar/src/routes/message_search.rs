@@ -3,7 +3,7 @@
 use super::context::{Context, HandlerResult, json};
 use super::message_list::MessageList;
 use crate::database::{Param, Statement};
-use crate::error::{CallError, Problem};
+use crate::error::Problem;
 use crate::http::{ids, json_body};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -53,11 +53,6 @@ struct Found {
 }
 
 impl Found {
-    async fn query(context: &Context, statement: Statement, params: &[Param<'_>]) -> Result<Found, CallError> {
-        let found = context.app.database.query(context.caller.tenant, statement, params).await?;
-        serde_json::from_str(&found).map_err(|_| CallError::Lost)
-    }
-
     /// Responds like `GET /api/v1/messages`, with the found messages and the extra fields in `rest`.
     async fn respond(self, context: &Context, queue: Option<String>) -> HandlerResult {
         let limit = self.offsets.len() as i64;
@@ -81,7 +76,7 @@ pub async fn search(
     let (limit, _) = context.page(200);
     let is_redacted = context.is_redacted()?;
     let params: [Param<'_>; 9] = [&condition, queue, partition, from, to, status, after, &limit, &is_redacted];
-    Found::query(context, SEARCH, &params).await?.respond(context, queue.clone()).await
+    context.read::<Found>(SEARCH, &params).await?.respond(context, queue.clone()).await
 }
 
 pub async fn find(context: Context) -> HandlerResult {
@@ -119,7 +114,7 @@ pub async fn tail(context: Context) -> HandlerResult {
     // Subscribe to the queue's commits before querying it, so that no new message is missed.
     let mut commits = context.app.pops.commits(context.caller.tenant, &queue);
     loop {
-        let mut found = Found::query(&context, TAIL, &[&queue, &partition, &after, &limit]).await?;
+        let mut found = context.read::<Found>(TAIL, &[&queue, &partition, &after, &limit]).await?;
         let took = found.rest.remove("milliseconds").and_then(|took| took.as_u64()).map(Duration::from_millis);
         // Each query for new messages reads all partitions of the queue. After a slow query, pause nine times as long
         // as it took, to limit the load on PostgreSQL.

@@ -56,7 +56,7 @@ pub async fn list(context: Context) -> HandlerResult {
 /// Returns the most recently written partitions, so that listing messages need not read every partition. Returns `None`
 /// if there are fewer than [`MAX_PARTITIONS`] partitions.
 async fn last_written(context: &Context, queue: Option<String>) -> Result<Option<Vec<String>>, CallError> {
-    let sample = context.app.samples.get(context.caller.tenant, LAST_WRITTEN, &[queue]).await?;
+    let sample = context.sample(LAST_WRITTEN, &[queue]).await?;
     let written = sample.result.as_array().filter(|written| written.len() >= MAX_PARTITIONS);
     let id = |written: &Value| written["partitionId"].as_str().map(str::to_owned);
     Ok(written.map(|written| written.iter().filter_map(id).collect()))

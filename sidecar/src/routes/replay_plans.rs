@@ -1,8 +1,8 @@
 //! `/api/v1/dlq/plans…`: replay plans for dead letters.
 
 use super::context::{Context, HandlerResult, json, ok};
-use crate::database::Statement;
 use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, MAKE_PLAN, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
+use crate::database::{Call, CallKind, Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
 use crate::state::Shared;
@@ -56,7 +56,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     ];
     json_body::strict_object(&body, &KEYS)?;
     let body = json_body::text(&body)?;
-    let mut plan = context.change_many(MAKE_PLAN, &[&body]).await?;
+    let mut plan = context.call(CallKind::Expensive, MAKE_PLAN, &[&body]).await?;
     if plan["planId"].is_null() {
         plan["effect"] = effect(&context, body).await;
     }
@@ -68,7 +68,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
 /// null if none of the replay plan's queues sets `deadLetterEffect`. If a `deadLetterEffect` function fails or times
 /// out, the replay plan's dry run still succeeds and shows the error.
 async fn effect(context: &Context, body: &str) -> Value {
-    let result = context.app.database.call_within(EFFECT_TIMEOUT, context.caller.tenant, EFFECT, &[&body]).await;
+    let params: [Param<'_>; 1] = [&body];
+    let call = Call::new(CallKind::Expensive, context.caller.tenant, EFFECT, &params);
+    let result = context.app.database.call_with(Call { timeout: EFFECT_TIMEOUT, ..call }).await;
     match result.map(|rows| serde_json::from_str::<Value>(&rows).unwrap_or_default()) {
         Ok(rows) if rows.as_array().is_none_or(Vec::is_empty) => Value::Null,
         Ok(rows) => value!({ "rows": rows, "error": null }),
@@ -112,8 +114,7 @@ pub async fn widen(context: Context, Path(id): Path<String>, body: Bytes) -> Han
     let [force] = json_body::strict_optional_object(&body, &["force"])?;
     let id = plan_id(&id)?;
     if !json_body::flag(force, "force")? {
-        let status = context.app.database.query(context.caller.tenant, PLAN, &[&id]).await?;
-        let status: Value = serde_json::from_str(&status).unwrap_or_default();
+        let status: Value = context.read(PLAN, &[&id]).await?;
         if let Some(reason) = unproven(&status).filter(|_| status["state"] == "canary_done") {
             let error = format!("{reason}; {{\"force\": true}} continues anyway");
             return Err(Problem::new(StatusCode::CONFLICT, error));

@@ -24,16 +24,16 @@ const DROP: Statement = "SELECT queen.drop_queue($1)::text";
 
 /// Responds with the message counts for each value of the queue option `namespace` or `task`.
 pub async fn sums(context: Context, key: &str) -> HandlerResult {
-    Ok(ok(&value!({ key: counts::all(&context).await?.result[key] })))
+    Ok(ok(&value!({ key: context.sample(samples::COUNTS, &[]).await?.result[key] })))
 }
 
 pub async fn queues(context: Context) -> HandlerResult {
-    Ok(ok(&context.app.samples.get(context.caller.tenant, samples::QUEUES, &[]).await?.result))
+    Ok(ok(&context.sample(samples::QUEUES, &[]).await?.result))
 }
 
 pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let mut page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
-    let queues = context.app.samples.get(context.caller.tenant, samples::QUEUES, &[]).await?;
+    let queues = context.sample(samples::QUEUES, &[]).await?;
     let queue = page["queue"].take();
     let stored = rows(&queues.result, "queues").iter().find(|stored| stored["id"] == queue["id"]);
     let stored = stored.unwrap_or(&Value::Null);
@@ -66,7 +66,7 @@ pub async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerR
     let band = context.number::<i32>("band")?.map(|band| band.to_string());
     let [group, prefix, after] = ["group", "prefix", "after"].map(|name| context.text(name));
     let params = [Some(queue), group, Some(order), prefix, after, Some(limit.to_string()), band];
-    Ok(ok(&context.app.samples.get(context.caller.tenant, STATUS, &params).await?.result))
+    Ok(ok(&context.sample(STATUS, &params).await?.result))
 }
 
 /// Responds with the queues, consumer groups and partitions whose names begin with `prefix`.
@@ -78,7 +78,7 @@ pub async fn overview(context: Context) -> HandlerResult {
     let last = this_minute() - 1;
     let minutes = context.app.metrics.minutes.get(Some(context.caller.tenant), last..=last);
     let total = minutes.first().map_or_else(Tally::default, |minute| minute.total);
-    let sample = counts::all(&context).await?;
+    let sample = context.sample(samples::COUNTS, &[]).await?;
     let more = value!({
         "throughput": {
             "ingestedPerSecond": per_second(total.push_messages),

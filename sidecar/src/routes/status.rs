@@ -6,10 +6,10 @@ use super::counts::{self, sum};
 use super::resources::QUEUE;
 use super::system::buffer_status;
 use crate::database::Statement;
-use crate::error::CallError;
 use crate::json::rows;
 use crate::metrics::Operation;
 use crate::metrics::minutes::Minute;
+use crate::samples::COUNTS;
 use crate::state::Shared;
 use crate::timestamps;
 use axum::extract::{Path, State};
@@ -18,16 +18,17 @@ use serde_json::{Value, json};
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
+/// Returns whether a queue has the wanted value for each key. `None` accepts every value.
+fn has_values<const N: usize>(queue: &Value, keys: [&str; N], wanted: &[Option<String>; N]) -> bool {
+    keys.iter().zip(wanted).all(|(key, wanted)| wanted.as_ref().is_none_or(|wanted| queue[*key] == *wanted))
+}
+
 pub async fn overall(context: Context) -> HandlerResult {
     let wanted = ["queue", "namespace", "task"].map(|name| context.text(name));
-    let sample = counts::all(&context).await?;
-    let is_wanted = |queue: &&Value| {
-        let keys = ["name", "namespace", "task"].iter().zip(&wanted);
-        keys.into_iter().all(|(key, wanted)| wanted.is_none() || wanted.as_deref() == queue[*key].as_str())
-    };
+    let sample = context.sample(COUNTS, &[]).await?;
+    let is_wanted = |queue: &&Value| has_values(queue, ["name", "namespace", "task"], &wanted);
     let queues: Vec<&Value> = rows(&sample.result, "queues").iter().filter(is_wanted).collect();
-    let errors = context.app.database.query(context.caller.tenant, ERRORS, &[&wanted[0]]).await?;
-    let errors: Value = serde_json::from_str(&errors).map_err(|_| CallError::Lost)?;
+    let errors: Value = context.read(ERRORS, &[&wanted[0]]).await?;
     let activity = Activity::of(&context);
     let total = &activity.total;
     let throughput: Vec<Value> = activity.series(&context, wanted[0].as_deref()).into_iter().rev().collect();
@@ -75,16 +76,12 @@ pub async fn overall(context: Context) -> HandlerResult {
 
 pub async fn queues(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(100);
-    let [prefix, namespace, task] = ["prefix", "namespace", "task"].map(|name| context.text(name));
-    let sample = counts::all(&context).await?;
-    let has = |queue: &Value, key: &str, wanted: &Option<String>| {
-        wanted.is_none() || queue[key].as_str() == wanted.as_deref()
-    };
+    let prefix = context.text("prefix").unwrap_or_default();
+    let wanted = ["namespace", "task"].map(|name| context.text(name));
+    let sample = context.sample(COUNTS, &[]).await?;
     let is_wanted = |queue: &&Value| {
         let name = queue["name"].as_str().unwrap_or_default();
-        name.starts_with(prefix.as_deref().unwrap_or_default())
-            && has(queue, "namespace", &namespace)
-            && has(queue, "task", &task)
+        name.starts_with(&prefix) && has_values(queue, ["namespace", "task"], &wanted)
     };
     let mut queues: Vec<&Value> = rows(&sample.result, "queues").iter().filter(is_wanted).collect();
     if context.param("order") == Some("behind") {
@@ -127,7 +124,7 @@ pub async fn buffers(State(app): State<Shared>) -> Response {
 /// Returns the current numbers of queues and partitions. Despite its name, this route refreshes nothing, because queen
 /// counts messages on demand.
 pub async fn refresh(context: Context) -> HandlerResult {
-    let sample = counts::all(&context).await?;
+    let sample = context.sample(COUNTS, &[]).await?;
     let overview = &sample.result["overview"];
     Ok(ok(&json!({
         "engine": "queen-postgres",
