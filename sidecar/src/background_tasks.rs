@@ -26,7 +26,7 @@ const MAX_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(30);
 pub async fn count_waiting_pops(app: Shared) {
     loop {
         tokio::time::sleep(Duration::from_secs(60)).await;
-        for (tenant, queue, pops) in app.pops.waiting() {
+        for (tenant, queue, pops) in app.pops.queues.waiting() {
             app.metrics.minutes.count(tenant, &queue, Tally { parked: pops as u64, ..Tally::default() });
         }
     }

@@ -8,10 +8,11 @@ use crate::http::tenant::Tenant;
 use crate::json::{rows, truncate};
 use crate::samples::{STATUS, Sample, Samples};
 use crate::timestamps;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Minimum time between two calls of `queen.status` for the same tenant.
@@ -107,7 +108,7 @@ impl LiveStatus {
 
     /// Returns a tenant's cached status. Evicts tenants whose status has not been requested for ten minutes.
     fn view(&self, tenant: Tenant) -> SharedView {
-        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.tenants.lock();
         tenants.retain(|_, (looked, _)| looked.elapsed() < HISTORY_LENGTH);
         let (looked, view) = tenants.entry(tenant).or_insert_with(|| (Instant::now(), Arc::default()));
         *looked = Instant::now();

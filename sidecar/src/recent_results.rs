@@ -6,8 +6,9 @@
 use crate::database::{Param, Statement};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OnceCell;
 
@@ -53,7 +54,7 @@ impl RecentResults {
 
     /// Returns the entry of a query, or a new one if it is older than `max_age`. Removes the oldest entry if necessary.
     fn entry(&self, key: Key, max_age: Duration) -> Arc<RecentResult> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|_, recent| recent.began.elapsed() < MAX_AGE);
         if let Some(recent) = all.get(&key).filter(|recent| recent.began.elapsed() < max_age) {
             return recent.clone();

@@ -7,9 +7,10 @@
 use crate::database::{Call, CallKind, Database, Param, Statement};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedMutexGuard;
 
@@ -86,12 +87,6 @@ fn reuse_time(statement: Statement, took: Duration) -> Duration {
     if took < FAST_QUERY { shortest } else { shortest.max(took * REUSE_FACTOR) }
 }
 
-impl Newest {
-    fn sample(&self) -> Option<Arc<Sample>> {
-        self.sample.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
 impl Samples {
     pub fn new(database: Database) -> Samples {
         Samples { database, newest: Arc::default() }
@@ -107,7 +102,8 @@ impl Samples {
         let asked = Instant::now();
         let key = (statement, tenant, params.to_vec());
         let newest = self.newest(&key);
-        if let Some(sample) = newest.sample().filter(|sample| !sample.is_old()) {
+        let cached = newest.sample.lock().clone();
+        if let Some(sample) = cached.filter(|sample| !sample.is_old()) {
             if sample.began.elapsed() >= sample.reuse_time
                 && let Ok(running) = newest.running.clone().try_lock_owned()
             {
@@ -117,7 +113,7 @@ impl Samples {
             return Ok(sample);
         }
         let running = newest.running.clone().lock_owned().await;
-        if let Some(sample) = newest.sample().filter(|sample| sample.began >= asked) {
+        if let Some(sample) = newest.sample.lock().clone().filter(|sample| sample.began >= asked) {
             return Ok(sample);
         }
         // Run the query in a separate task, because this client may disconnect while other clients wait for the result.
@@ -126,10 +122,10 @@ impl Samples {
 
     /// Returns the cache entry of a query. Evicts expired cache entries before adding a new one.
     fn newest(&self, key: &Key) -> Arc<Newest> {
-        let mut all = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.newest.lock();
         if !all.contains_key(key) {
             all.retain(|_, newest| {
-                Arc::strong_count(newest) > 1 || newest.sample().is_some_and(|sample| !sample.is_old())
+                Arc::strong_count(newest) > 1 || newest.sample.lock().as_ref().is_some_and(|sample| !sample.is_old())
             });
         }
         all.entry(key.clone()).or_default().clone()
@@ -150,7 +146,7 @@ impl Samples {
             CallError::Lost
         })?;
         let sample = Arc::new(Sample { result, began, reuse_time: reuse_time(statement, began.elapsed()) });
-        *newest.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample.clone());
+        *newest.sample.lock() = Some(sample.clone());
         Ok(sample)
     }
 }

@@ -1,7 +1,7 @@
 //! Accepts connections of clients, and shuts the sidecar down.
 
 use crate::config::Config;
-use crate::http::connection::Socket;
+use crate::http::connection;
 use crate::state::App;
 use crate::{background_tasks, logging, routes};
 use axum::Router;
@@ -66,12 +66,14 @@ async fn serve(config: Config) -> Result<(), String> {
     let router = routes::router(app.clone());
     let client_timeout = Duration::from_secs(app.config.client_timeout_seconds);
     let mut connections = GracefulShutdown::new();
-    let mut stop = std::pin::pin!(stop_signal());
+    let watch = |kind| signal(kind).map_err(|e| format!("cannot handle signals: {e}"));
+    let (mut terminate, mut interrupt) = (watch(SignalKind::terminate())?, watch(SignalKind::interrupt())?);
     tracing::info!(%address, console = format!("http://{address}/"), version = env!("CARGO_PKG_VERSION"), "listening");
     loop {
         let accepted = tokio::select! {
             accepted = accept(&listener, &free_connections, &mut connections) => accepted,
-            () = &mut stop => break,
+            _ = terminate.recv() => break,
+            _ = interrupt.recv() => break,
         };
         match accepted {
             Ok((stream, permit)) => {
@@ -123,8 +125,7 @@ async fn accept(
 
 /// Serves an HTTP connection until the client disconnects or times out, or `watcher` signals a shutdown.
 async fn handle_connection(stream: TcpStream, router: Router, client_timeout: Duration, watcher: Watcher) {
-    let socket = Socket::new(stream);
-    let client = socket.client();
+    let (socket, client) = connection::watch(stream);
     let handler = TowerToHyperService::new(router);
     let has_requests = AtomicBool::new(false);
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -176,16 +177,4 @@ fn max_connections(config: &Config) -> u32 {
     }
     let connections = files.saturating_sub(other_files).clamp(1, config.max_connections.max(1));
     u32::try_from(connections).unwrap_or(u32::MAX)
-}
-
-async fn stop_signal() {
-    match (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) {
-        (Ok(mut terminate), Ok(mut interrupt)) => {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        }
-        _ => std::future::pending().await,
-    }
 }

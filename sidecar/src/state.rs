@@ -21,7 +21,7 @@ pub struct App {
     pub database: Database,
     pub pushes: Batcher<Push>,
     pub acks: Batcher<Ack>,
-    pub pops: Pops,
+    pub pops: Arc<Pops>,
     pub request_memory: Budget,
     pub response_memory: Budget,
     pub auth: Auth,

@@ -3,9 +3,9 @@
 use super::health::{NO_EXTENSION, NO_ROLE, OLD_EXTENSION, READ_ONLY};
 use crate::error::CallError;
 use deadpool_postgres::{PoolError, TimeoutType};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::error::Error;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio_postgres::error::DbError;
 
@@ -84,7 +84,7 @@ impl ProblemLog {
     }
 
     fn is_due(&self, problem: &'static str, cause: &str, now: Instant) -> bool {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         logged.retain(|_, last| now.duration_since(*last) < LOG_INTERVAL);
         let is_due = logged.len() < MAX_REMEMBERED_PROBLEMS && !logged.contains_key(&(problem, cause.to_owned()));
         if is_due {

@@ -5,49 +5,31 @@
 //!
 //! A client that has closed only its sending side of the connection also counts as disconnected.
 
-use std::future::Future;
-use std::io::{self, ErrorKind, IoSlice};
-use std::net::Shutdown;
+use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedReadHalf;
 
 /// The Tokio readiness event that the sidecar uses to detect a closed socket.
 const DISCONNECTED: Interest = Interest::PRIORITY;
 
-/// A client's socket, shared so that [`Client`] can watch for a disconnect while hyper reads.
-#[derive(Debug)]
-pub struct Socket(Arc<TcpStream>);
+/// The reading half of a socket, shared so that [`Client`] can watch for a disconnect while hyper reads.
+struct SharedReader(Arc<OwnedReadHalf>);
 
 /// Tells whether the client of a connection has disconnected, without keeping the connection open. The default value
 /// stands for a client that never disconnects.
 #[derive(Clone, Default, Debug)]
-pub struct Client(Option<Weak<TcpStream>>);
+pub struct Client(Option<Weak<OwnedReadHalf>>);
 
-impl Socket {
-    pub fn new(stream: TcpStream) -> Socket {
-        Socket(Arc::new(stream))
-    }
-
-    pub fn client(&self) -> Client {
-        Client(Some(Arc::downgrade(&self.0)))
-    }
-
-    fn poll_write_with(
-        &self,
-        cx: &mut Context<'_>,
-        write: impl Fn(&TcpStream) -> io::Result<usize>,
-    ) -> Poll<io::Result<usize>> {
-        loop {
-            ready!(self.0.poll_write_ready(cx))?;
-            match write(&self.0) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                written => return Poll::Ready(written),
-            }
-        }
-    }
+/// Returns the socket that hyper reads and writes, and a watcher for the client's disconnect.
+pub fn watch(stream: TcpStream) -> (impl AsyncRead + AsyncWrite, Client) {
+    let (reader, writer) = stream.into_split();
+    let reader = Arc::new(reader);
+    let client = Client(Some(Arc::downgrade(&reader)));
+    (tokio::io::join(SharedReader(reader), writer), client)
 }
 
 impl Client {
@@ -66,10 +48,10 @@ impl Client {
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for SharedReader {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
-            ready!(self.0.poll_read_ready(cx))?;
+            ready!((*self.0).as_ref().poll_read_ready(cx))?;
             match self.0.try_read_buf(buf) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 read => return Poll::Ready(read.map(|_| ())),
@@ -78,55 +60,25 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_with(cx, |stream| stream.try_write(buf))
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.poll_write_with(cx, |stream| stream.try_write_vectored(bufs))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match socket2::SockRef::from(&*self.0).shutdown(Shutdown::Write) {
-            // The error `NotConnected` means that the client has reset the connection.
-            Err(error) if error.kind() == ErrorKind::NotConnected => Poll::Ready(Ok(())),
-            result => Poll::Ready(result),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::io::Write;
+    use std::net::Shutdown;
     use std::time::Duration;
     use tokio::net::TcpListener;
 
-    async fn connected() -> (Socket, std::net::TcpStream) {
+    async fn connected() -> ((impl AsyncRead, Client), std::net::TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        (Socket::new(listener.accept().await.unwrap().0), client)
+        (watch(listener.accept().await.unwrap().0), client)
     }
 
     #[tokio::test]
     async fn detects_disconnect_with_unread_bytes() {
         for how in ["closed", "half closed", "reset"] {
             for unread in ["", "GET / HT"] {
-                let (socket, mut stream) = connected().await;
-                let client = socket.client();
+                let ((_socket, client), mut stream) = connected().await;
                 stream.write_all(unread.as_bytes()).unwrap();
                 let disconnected = tokio::time::timeout(Duration::from_millis(50), client.disconnected()).await;
                 assert!(disconnected.is_err() && !client.has_disconnected(), "still connected: {how}, {unread:?}");
@@ -146,8 +98,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_does_not_keep_its_connection_open() {
-        let (socket, _stream) = connected().await;
-        let client = socket.client();
+        let ((socket, client), _stream) = connected().await;
         assert!(!client.has_disconnected());
         drop(socket);
         assert!(client.has_disconnected());

@@ -3,7 +3,7 @@
 use crate::error::Problem;
 use bytes::Bytes;
 use queen_core::payload::{self, PayloadError};
-use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
 
@@ -34,7 +34,8 @@ pub fn object<'a, const N: usize>(
             return bad_payload(error);
         }
         let list = names.iter().copied().find(|name| MAIN_LISTS.contains(name));
-        check_json(body).err().unwrap_or_else(|| not_an_object(list))
+        let example = list.map(|list| format!(" {{\"{list}\": […]}}")).unwrap_or_default();
+        check_json(body).err().unwrap_or_else(|| Problem::bad_body(format!("the body must be an object{example}")))
     })?;
     let fields = fields.map(payload::not_null);
     for (name, field) in names.iter().zip(fields) {
@@ -101,15 +102,6 @@ pub fn check_json(body: &str) -> Result<(), Problem> {
     })
 }
 
-/// Returns the error for a body that is JSON but not an object. With `list` set to `items`, for example, the error
-/// suggests `{"items": […]}`.
-pub fn not_an_object(list: Option<&str>) -> Problem {
-    Problem::bad_body(match list {
-        Some(list) => format!("the body must be an object {{\"{list}\": […]}}"),
-        None => "the body must be an object".to_owned(),
-    })
-}
-
 /// Converts an error of `queen-core` about a request body to an HTTP error. Shortens `push item 3` and `ack item 3` in
 /// the error text to `item 3`.
 pub fn bad_payload(error: PayloadError) -> Problem {
@@ -119,7 +111,7 @@ pub fn bad_payload(error: PayloadError) -> Problem {
 }
 
 /// Returns 400 with a list of the known keys if the body has an unknown key.
-pub fn check_keys(body: &str, names: &[&str]) -> Result<(), Problem> {
+fn check_keys(body: &str, names: &[&str]) -> Result<(), Problem> {
     if serde_json::Deserializer::from_str(body).deserialize_map(KnownKeys(names)).is_ok() {
         return Ok(());
     }
@@ -152,51 +144,23 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
 /// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. In the array `operations`, the nested `items`
 /// count as elements too. Ignores values that are not arrays, because the parser later reports a better error for them.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
-    let mut count = 0;
     // A short JSON text cannot have too many elements, because each takes at least two bytes with its comma.
-    if list.len() > 2 * MAX_ELEMENTS {
-        ElementCounter { with_items: name == "operations", count: &mut count }.read(list);
+    if list.len() <= 2 * MAX_ELEMENTS {
+        return Ok(());
+    }
+    // A vector of `IgnoredAny` needs no memory for its elements.
+    let length = |list: &str| serde_json::from_str::<Vec<IgnoredAny>>(list).map_or(0, |elements| elements.len());
+    let mut count = length(list);
+    if name == "operations" && count <= MAX_ELEMENTS {
+        let operations: Vec<&RawValue> = serde_json::from_str(list).unwrap_or_default();
+        let items =
+            operations.iter().filter_map(|operation| payload::read_object(operation.get(), &["items"]).ok()?[0]);
+        count += items.map(length).sum::<usize>();
     }
     if count <= MAX_ELEMENTS {
         return Ok(());
     }
     Err(Problem::bad_body(format!("{name} has more than {MAX_ELEMENTS} elements; send them in several requests")))
-}
-
-struct ElementCounter<'s> {
-    /// Whether to also count the `items` nested in each array element.
-    with_items: bool,
-    count: &'s mut usize,
-}
-
-impl ElementCounter<'_> {
-    /// Counts the elements of a list. Stops counting after [`MAX_ELEMENTS`] elements, and at the first syntax error.
-    fn read(self, list: &str) {
-        _ = serde_json::Deserializer::from_str(list).deserialize_seq(self);
-    }
-}
-
-impl<'de> Visitor<'de> for ElementCounter<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        while let Some(element) = seq.next_element::<&RawValue>()? {
-            *self.count += 1;
-            if self.with_items
-                && let Ok([Some(items)]) = payload::read_object(element.get(), &["items"])
-            {
-                ElementCounter { with_items: false, count: self.count }.read(items);
-            }
-            if *self.count > MAX_ELEMENTS {
-                return Err(A::Error::custom("too many"));
-            }
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

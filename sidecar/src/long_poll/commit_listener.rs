@@ -5,6 +5,7 @@ use super::next_delivery::{self, Which};
 use crate::database::errors;
 use crate::http::tenant::Tenant;
 use serde::Deserialize;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -35,11 +36,11 @@ struct ChangedQueue {
 }
 
 /// Waits for commits until the sidecar stops. Reconnects if the connection is lost.
-pub async fn listen(pops: Pops) {
+pub async fn listen(pops: Arc<Pops>) {
     let mut pause = RECONNECT_PAUSE[0];
-    while !*pops.0.is_closing.borrow() {
+    while !*pops.is_closing.borrow() {
         if let Err(error) = listen_once(&pops, &mut pause).await {
-            pops.0.database.problems.warn("cannot listen for commits; retrying", Some(errors::describe(&error)));
+            pops.database.problems.warn("cannot listen for commits; retrying", Some(errors::describe(&error)));
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(RECONNECT_PAUSE[1]);
@@ -47,13 +48,13 @@ pub async fn listen(pops: Pops) {
 }
 
 async fn listen_once(pops: &Pops, pause: &mut Duration) -> Result<(), tokio_postgres::Error> {
-    let client = pops.0.database.target.connect().await?;
+    let client = pops.database.target.connect().await?;
     let mut position: Option<String> = None;
     loop {
         // Stop listening for commits while no pop is waiting. `queen.wait_changes` misses no commit, because it resumes
         // from `position`.
-        while pops.0.queues.is_empty() {
-            pops.0.entered.notified().await;
+        while pops.queues.is_empty() {
+            pops.entered.notified().await;
         }
         let call = "CALL queen.wait_changes($1, $2)";
         let row = match client.query_typed_one(call, &[(&position, Type::TEXT), (&MAX_WAIT_MS, Type::INT4)]).await {
@@ -71,12 +72,12 @@ async fn listen_once(pops: &Pops, pause: &mut Duration) -> Result<(), tokio_post
         *pause = RECONNECT_PAUSE[0];
         position = Some(changes.position);
         if changes.all {
-            pops.0.queues.notify_readers();
+            pops.queues.notify_readers();
             next_delivery::update(pops, Which::All).await;
         }
         if !changes.queues.is_empty() {
             for changed in changes.queues {
-                pops.notify(Tenant(changed.tenant), &changed.queue);
+                pops.queues.notify(Tenant(changed.tenant), &changed.queue);
             }
             tokio::time::sleep(PAUSE).await;
         }

@@ -17,10 +17,10 @@ pub struct Commits<'a> {
 impl Pops {
     /// Starts to watch the commits that change a queue.
     pub fn commits(&self, tenant: Tenant, queue: &str) -> Commits<'_> {
-        let place = self.0.queues.enter(Key { tenant, target: Target::Queue(queue.to_owned()), group: None });
-        self.0.entered.notify_one();
-        let signal = place.signal.subscribe();
-        Commits { _place: place, signal, is_closing: self.0.is_closing.subscribe() }
+        let place = self.queues.enter(Key { tenant, target: Target::Queue(queue.to_owned()), group: None });
+        self.entered.notify_one();
+        let signal = place.queue.signal.subscribe();
+        Commits { _place: place, signal, is_closing: self.is_closing.subscribe() }
     }
 }
 

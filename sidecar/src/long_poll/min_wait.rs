@@ -3,11 +3,8 @@
 use super::Pops;
 use super::pop::{PopRequest, Target};
 use crate::database::{Call, CallKind, Param, Statement};
-use crate::http::tenant::Tenant;
 use serde::Deserialize;
-use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const CACHE_TIME: Duration = Duration::from_secs(5);
@@ -29,34 +26,16 @@ struct QueueState {
     pending: Option<i64>,
 }
 
-/// Caches which queues have no `minPopWaitTime`, and when each was last checked.
-#[derive(Default)]
-pub struct QueuesWithoutMinWait(Mutex<HashMap<(Tenant, String), Instant>>);
-
-impl QueuesWithoutMinWait {
-    fn contains(&self, tenant: Tenant, queue: &str) -> bool {
-        let queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.get(&(tenant, queue.to_owned())).is_some_and(|read| read.elapsed() < CACHE_TIME)
-    }
-
-    fn insert(&self, tenant: Tenant, queue: &str) {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if queues.len() >= MAX_CACHED_QUEUES {
-            queues.clear();
-        }
-        queues.insert((tenant, queue.to_owned()), Instant::now());
-    }
-}
-
 impl Pops {
     /// Waits until the queue has enough messages for a full batch, or until `minPopWaitTime` is over. Returns at once
     /// if the queue has no messages.
     pub(super) async fn wait_for_full_batch(&self, request: &PopRequest) {
         let Target::Queue(queue) = &request.target else { return };
-        if request.batch <= 1 || self.0.without_min_wait.contains(request.tenant, queue) {
+        let last_check = || self.without_min_wait.lock().get(&(request.tenant, queue.clone())).copied();
+        if request.batch <= 1 || last_check().is_some_and(|time| time.elapsed() < CACHE_TIME) {
             return;
         }
-        let (began, metrics) = (Instant::now(), &self.0.metrics);
+        let (began, metrics) = (Instant::now(), &self.metrics);
         let mut is_first = true;
         while let Some(pause) = self.pause_for_more(request, queue, began).await {
             metrics.fill_waits.fetch_add(u64::from(is_first), Relaxed);
@@ -70,10 +49,14 @@ impl Pops {
     async fn pause_for_more(&self, request: &PopRequest, queue: &String, began: Instant) -> Option<Duration> {
         let params: [Param<'_>; 2] = [queue, &request.group];
         let call = Call::new(CallKind::Ordinary, request.tenant, QUERY, &params);
-        let state = self.0.database.call_with(call).await.ok()?;
+        let state = self.database.call_with(call).await.ok()?;
         let QueueState { min_wait, pending } = serde_json::from_str(&state).ok()?;
         if min_wait == 0 {
-            self.0.without_min_wait.insert(request.tenant, queue);
+            let mut queues = self.without_min_wait.lock();
+            if queues.len() >= MAX_CACHED_QUEUES {
+                queues.clear();
+            }
+            queues.insert((request.tenant, queue.clone()), Instant::now());
             return None;
         }
         let min_wait = Duration::from_millis(min_wait);

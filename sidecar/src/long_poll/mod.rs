@@ -24,7 +24,9 @@ use crate::http::connection::Client;
 use crate::http::tenant::Tenant;
 use crate::memory::{MEDIUM, MEMORY_WAIT_TIMEOUT, MemoryPermit, SMALL};
 use crate::metrics::{Metrics, Operation};
+use parking_lot::Mutex;
 use pop::RESPONSE_TOO_LONG;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -44,14 +46,12 @@ const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
 
 const RELEASE: Statement = "SELECT queen.release($1)::text";
 
-#[derive(Clone)]
-pub struct Pops(Arc<Shared>);
-
-struct Shared {
+pub struct Pops {
     database: Database,
     metrics: Arc<Metrics>,
-    queues: WaitQueues,
-    without_min_wait: min_wait::QueuesWithoutMinWait,
+    pub queues: WaitQueues,
+    /// Caches which queues have no `minPopWaitTime`, and when each was last checked.
+    without_min_wait: Mutex<HashMap<(Tenant, String), std::time::Instant>>,
     /// Limits the number of pops that call PostgreSQL at the same time, so that pushes and acknowledgments also get
     /// connections.
     calls: Semaphore,
@@ -101,24 +101,24 @@ impl Attempt {
 impl Pops {
     /// Starts the tasks that wake waiting pops. `max_calls` is the maximum number of pops that call PostgreSQL at the
     /// same time.
-    pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize) -> Pops {
-        let pops = Pops(Arc::new(Shared {
+    pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize) -> Arc<Pops> {
+        let pops = Arc::new(Pops {
             database,
             metrics,
             queues: WaitQueues::default(),
-            without_min_wait: min_wait::QueuesWithoutMinWait::default(),
+            without_min_wait: Mutex::default(),
             calls: Semaphore::new(max_calls.max(1)),
             entered: Notify::new(),
             found_nothing: Notify::new(),
             is_closing: watch::Sender::new(false),
-        }));
+        });
         tokio::spawn(commit_listener::listen(pops.clone()));
         tokio::spawn(next_delivery::keep_current(pops.clone()));
         pops
     }
 
     /// Pops without waiting for messages.
-    pub async fn pop(&self, request: PopRequest, client: Client) -> Result<Popped, CallError> {
+    pub async fn pop(self: &Arc<Self>, request: PopRequest, client: Client) -> Result<Popped, CallError> {
         self.start(Attempt::first(request, client)).await.unwrap_or(Err(CallError::Lost))
     }
 
@@ -126,7 +126,7 @@ impl Pops {
     /// PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the sidecar has no memory for the response
     /// before the timeout.
     pub async fn wait(
-        &self,
+        self: &Arc<Self>,
         request: PopRequest,
         client: Client,
         timeout: Duration,
@@ -134,9 +134,11 @@ impl Pops {
     ) -> Result<Popped, CallError> {
         let mut attempt = Attempt::first(request, client);
         let (request, began) = (attempt.request.clone(), attempt.began);
-        let mut deadline = Deadline { time: began + timeout, is_closing: self.0.is_closing.subscribe(), is_paused };
-        let queue = self.0.queues.enter(Key::of(&request));
-        self.0.entered.notify_one();
+        let mut deadline = Deadline { time: began + timeout, is_closing: self.is_closing.subscribe(), is_paused };
+        let key = Key { tenant: request.tenant, target: request.target.clone(), group: Some(request.group.clone()) };
+        let place = self.queues.enter(key);
+        let queue = &place.queue;
+        self.entered.notify_one();
         let mut signal = queue.signal.subscribe();
         let nothing = || request.nothing(queue.signal.borrow().conflation);
         let mut empty_at = tokio::select! {
@@ -169,7 +171,7 @@ impl Pops {
                     let may_subscribe = popped.is_unsubscribed || matches!(request.target, Target::Matching { .. });
                     attempt.min_counted_wait = if may_subscribe { Duration::ZERO } else { Duration::MAX };
                     queue.found_nothing(popped.conflation);
-                    self.0.found_nothing.notify_one();
+                    self.found_nothing.notify_one();
                 }
                 Some(Err(error @ (CallError::NoConnection | CallError::Lost | CallError::NoMemory))) => {
                     failure = Some(error);
@@ -192,7 +194,11 @@ impl Pops {
     }
 
     /// Runs a pop, or returns `None` if PostgreSQL has not answered shortly after the deadline.
-    async fn pop_before(&self, deadline: &mut Deadline, attempt: &Attempt) -> Option<Result<Popped, CallError>> {
+    async fn pop_before(
+        self: &Arc<Self>,
+        deadline: &mut Deadline,
+        attempt: &Attempt,
+    ) -> Option<Result<Popped, CallError>> {
         tokio::select! {
             () = self.wait_for_full_batch(&attempt.request) => {}
             () = deadline.reached() => {}
@@ -213,7 +219,7 @@ impl Pops {
 
     /// Runs a pop in a separate Tokio task. If the client disconnects during the pop, ends the lease on the claimed
     /// messages.
-    fn start(&self, attempt: Attempt) -> oneshot::Receiver<Result<Popped, CallError>> {
+    fn start(self: &Arc<Self>, attempt: Attempt) -> oneshot::Receiver<Result<Popped, CallError>> {
         let (reply, answer) = oneshot::channel();
         let pops = self.clone();
         tokio::spawn(async move {
@@ -222,7 +228,7 @@ impl Pops {
             if let Some(Ok(Popped { lease: Some(lease), .. })) = undelivered {
                 // Ignore an error in ending the lease, because the messages become available again when the lease
                 // expires.
-                _ = pops.0.database.call(attempt.request.tenant, RELEASE, &[&lease]).await;
+                _ = pops.database.call(attempt.request.tenant, RELEASE, &[&lease]).await;
             }
         });
         answer
@@ -235,7 +241,7 @@ impl Pops {
         attempt: &Attempt,
         reply: &oneshot::Sender<Result<Popped, CallError>>,
     ) -> Result<Popped, CallError> {
-        let (Shared { database, metrics, calls, .. }, request) = (&*self.0, &attempt.request);
+        let (Pops { database, metrics, calls, .. }, request) = (self, &attempt.request);
         let budget = &database.response_memory;
         let mut reserved = None;
         loop {
@@ -269,17 +275,6 @@ impl Pops {
 
     /// Prepares for shutdown: ends all long polls with an empty response, and keeps later pops from waiting.
     pub fn close(&self) {
-        self.0.is_closing.send_replace(true);
-    }
-
-    /// Makes the waiting pops of a queue call PostgreSQL again.
-    pub fn notify(&self, tenant: Tenant, queue: &str) {
-        self.0.queues.notify(tenant, queue);
-    }
-
-    /// Returns the number of waiting pops by queue name. Pops that select queues by `namespace` or `task` are counted
-    /// under an empty queue name.
-    pub fn waiting(&self) -> Vec<(Tenant, String, usize)> {
-        self.0.queues.waiting()
+        self.is_closing.send_replace(true);
     }
 }

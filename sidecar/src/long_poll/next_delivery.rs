@@ -27,12 +27,12 @@ pub enum Which {
     Unknown,
 }
 
-pub async fn keep_current(pops: Pops) {
+pub async fn keep_current(pops: Arc<Pops>) {
     let mut next_round = Instant::now();
     loop {
         tokio::select! {
             () = sleep_until(next_round) => {}
-            () = pops.0.found_nothing.notified() => sleep(COLLECTING_TIME).await,
+            () = pops.found_nothing.notified() => sleep(COLLECTING_TIME).await,
         }
         if Instant::now() < next_round {
             update(&pops, Which::Unknown).await;
@@ -45,7 +45,7 @@ pub async fn keep_current(pops: Pops) {
 
 pub async fn update(pops: &Pops, which: Which) {
     let mut by_tenant: HashMap<Tenant, Vec<Arc<WaitQueue>>> = HashMap::new();
-    for queue in pops.0.queues.all() {
+    for queue in pops.queues.all() {
         match queue.key.target {
             // Long polls that select queues by `namespace` or `task` retry every second, because the sidecar does not
             // know which queues match.
@@ -71,7 +71,7 @@ async fn update_queues(pops: &Pops, tenant: Tenant, queues: &[Arc<WaitQueue>]) -
         Target::Matching { .. } => Value::Null,
     });
     let watches = Value::Array(watches.collect()).to_string();
-    let milliseconds = pops.0.database.call(tenant, NEXT_DELIVERIES, &[&watches]).await.ok()?;
+    let milliseconds = pops.database.call(tenant, NEXT_DELIVERIES, &[&watches]).await.ok()?;
     let milliseconds: Vec<Option<u64>> = serde_json::from_str(&milliseconds).ok()?;
     let now = Instant::now();
     for (queue, milliseconds) in queues.iter().zip(milliseconds) {

@@ -54,6 +54,16 @@ pub enum Target {
     },
 }
 
+impl Target {
+    /// Returns the name of the queue, or an empty string if the pop selects queues by `namespace` or `task`.
+    pub fn queue(&self) -> &str {
+        match self {
+            Target::Queue(queue) | Target::Partition { queue, .. } => queue,
+            Target::Matching { .. } => "",
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct PopRequest {
     pub tenant: Tenant,
@@ -95,8 +105,7 @@ pub struct Popped {
     /// Whether the group uses conflation, or `None` if PostgreSQL was not called.
     pub conflation: Option<bool>,
     /// True if the pop's consumer group does not exist yet. A group can be missing because the requested partition does
-    /// not exist,
-    /// or because the group's creation is not committed yet.
+    /// not exist, or because the group's creation is not committed yet.
     pub is_unsubscribed: bool,
 }
 
@@ -227,14 +236,10 @@ impl PopRequest {
     /// Builds the response body of a pop. Copies payloads, headers and ids byte for byte from PostgreSQL's result.
     fn body(&self, claimed: &Claimed<'_>) -> String {
         let (group, lease) = (json::string(&self.group), claimed.lease_id.unwrap_or_default());
-        let queue = match &self.target {
-            Target::Queue(queue) | Target::Partition { queue, .. } => queue,
-            Target::Matching { .. } => "",
-        };
         let first = claimed.batches.first();
         let mut body = format!(
             r#"{{"success":true,"queue":{},"partition":{},"partitionId":"{}","leaseId":"{lease}","consumerGroup":{group},"partitionsClaimed":{}{}{},"messages":["#,
-            json::string(queue),
+            json::string(self.target.queue()),
             first.map_or("\"\"", |batch| batch.partition.get()),
             first.map_or("", |batch| batch.partition_id),
             claimed.batches.len(),

@@ -2,10 +2,10 @@
 //! PostgreSQL, so a thousand waiting consumers cost as much as one.
 
 use crate::http::tenant::Tenant;
-use crate::long_poll::pop::{PopRequest, Target};
+use crate::long_poll::pop::Target;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -15,20 +15,6 @@ pub struct Key {
     pub target: Target,
     /// The consumer group of the waiting pops, or `None` for clients that watch the queue without popping messages.
     pub group: Option<String>,
-}
-
-impl Key {
-    pub fn of(request: &PopRequest) -> Key {
-        Key { tenant: request.tenant, target: request.target.clone(), group: Some(request.group.clone()) }
-    }
-
-    /// Returns the name of the polled queue, or an empty string if the pops select queues by `namespace` or `task`.
-    fn queue(&self) -> String {
-        match &self.target {
-            Target::Queue(queue) | Target::Partition { queue, .. } => queue.clone(),
-            Target::Matching { .. } => String::new(),
-        }
-    }
 }
 
 pub struct WaitQueue {
@@ -85,13 +71,14 @@ struct Entry {
 /// A guard that keeps a long poll in its [`WaitQueue`] until dropped.
 pub struct Place<'a> {
     queues: &'a WaitQueues,
-    queue: Arc<WaitQueue>,
+    pub queue: Arc<WaitQueue>,
 }
 
 impl WaitQueues {
     pub fn enter(&self, key: Key) -> Place<'_> {
-        let mut queues = self.lock();
-        let entry = queues.entry((key.tenant, key.queue())).or_default().entry(key.clone()).or_insert_with(|| {
+        let mut queues = self.0.lock();
+        let name = (key.tenant, key.target.queue().to_owned());
+        let entry = queues.entry(name).or_default().entry(key.clone()).or_insert_with(|| {
             let queue = WaitQueue { key, first: tokio::sync::Mutex::default(), signal: watch::Sender::default() };
             Entry { queue: Arc::new(queue), pops: 0 }
         });
@@ -100,17 +87,17 @@ impl WaitQueues {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.0.lock().is_empty()
     }
 
     pub fn all(&self) -> Vec<Arc<WaitQueue>> {
-        self.lock().values().flat_map(HashMap::values).map(|entry| entry.queue.clone()).collect()
+        self.0.lock().values().flat_map(HashMap::values).map(|entry| entry.queue.clone()).collect()
     }
 
     /// Wakes the long polls of a queue. Also wakes all of the tenant's long polls that select queues by `namespace` or
     /// `task`.
     pub fn notify(&self, tenant: Tenant, queue: &str) {
-        let queues = self.lock();
+        let queues = self.0.lock();
         for name in [queue, ""] {
             for entry in queues.get(&(tenant, name.to_owned())).into_iter().flat_map(HashMap::values) {
                 entry.queue.notify();
@@ -123,40 +110,25 @@ impl WaitQueues {
         self.all().iter().filter(|queue| queue.key.group.is_none()).for_each(|queue| queue.notify());
     }
 
+    /// Returns the number of waiting pops for each tenant and [`Target::queue`].
     pub fn waiting(&self) -> Vec<(Tenant, String, usize)> {
-        let queues = self.lock();
+        let queues = self.0.lock();
         let is_pop = |(key, _): &(&Key, &Entry)| key.group.is_some();
         let pops = |entries: &HashMap<Key, Entry>| entries.iter().filter(is_pop).map(|(_, entry)| entry.pops).sum();
-        let mut waiting: Vec<_> =
-            queues.iter().map(|((tenant, queue), entries)| (*tenant, queue.clone(), pops(entries))).collect();
-        waiting.sort();
-        waiting
-    }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Tenant, String), HashMap<Key, Entry>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Deref for Place<'_> {
-    type Target = WaitQueue;
-
-    fn deref(&self) -> &WaitQueue {
-        &self.queue
+        queues.iter().map(|((tenant, queue), entries)| (*tenant, queue.clone(), pops(entries))).collect()
     }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         let key = &self.queue.key;
-        let name = (key.tenant, key.queue());
-        let mut queues = self.queues.lock();
+        let name = (key.tenant, key.target.queue().to_owned());
+        let mut queues = self.queues.0.lock();
         let Some(entries) = queues.get_mut(&name) else { return };
-        let remaining = entries.get_mut(key).map_or(0, |entry| {
-            entry.pops -= 1;
-            entry.pops
-        });
-        if remaining == 0 {
+        let Some(entry) = entries.get_mut(key) else { return };
+        entry.pops -= 1;
+        if entry.pops == 0 {
             entries.remove(key);
         }
         if entries.is_empty() {

@@ -4,12 +4,13 @@
 //! - The push buffer numbers its messages consecutively, so it can count them from its first and last entries.
 
 use crate::http::tenant::Tenant;
+use parking_lot::Mutex;
 use redb::{CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, backends::FileBackend};
 use std::fs::{DirBuilder, File};
 use std::io::{Error as IoError, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -60,7 +61,7 @@ impl Buffer {
 
     /// Returns whether the push buffer's file is open. The push buffer's file is closed after an error.
     pub fn is_healthy(&self) -> bool {
-        self.database.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.database.lock().is_some()
     }
 
     /// Returns a channel that reports the number of messages in the push buffer.
@@ -161,7 +162,7 @@ impl Buffer {
 
     /// Runs `work` with the push buffer's open file, and closes the file after an error.
     fn with_database<T>(&self, work: impl FnOnce(&mut Database) -> Result<T, Error>) -> Result<T, Error> {
-        let mut open = self.database.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.database.lock();
         let mut database = match open.take() {
             Some(database) => database,
             None => self.open_file()?,
@@ -262,7 +263,7 @@ mod tests {
         let (buffer, _folder) = buffer();
         buffer.append(&[push(1, 1, &"x".repeat(10_000))]).unwrap();
         let path = buffer.folder.join(FILE);
-        *buffer.database.lock().unwrap() = None;
+        *buffer.database.lock() = None;
         let mut bytes = std::fs::read(&path).unwrap();
         let at = bytes.windows(9).position(|part| part == b"xxxxxxxxx").unwrap();
         bytes[at] = b'y';

@@ -11,9 +11,10 @@ pub use buffer::{BufferedPush, Error};
 
 use crate::database::{Database, Statement};
 use buffer::Buffer;
+use parking_lot::Mutex;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 const PUSH: Statement = "SELECT queen.push_batch_json($1)";
@@ -125,7 +126,7 @@ impl Maintenance {
     /// cannot be used.
     pub fn turn_on(&self, switch: Switch) -> Result<(), Error> {
         self.buffer.open()?;
-        let _turning = self.turning.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turning = self.turning.lock();
         File::create(self.folder.join(switch.file()))?;
         File::open(&self.folder)?.sync_all()?;
         self.state(switch).send_replace(true);
@@ -134,7 +135,7 @@ impl Maintenance {
 
     /// Turns a maintenance mode off, and blocks until the setting is on disk.
     pub fn turn_off(&self, switch: Switch) -> Result<(), Error> {
-        let _turning = self.turning.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turning = self.turning.lock();
         let file = self.folder.join(switch.file());
         if file.exists() {
             std::fs::remove_file(file)?;

@@ -5,22 +5,18 @@
 
 use super::tally::Tally;
 use crate::http::tenant::Tenant;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub const MAX_MINUTES: u64 = 60;
 const MAX_QUEUES: usize = 1000;
 
 #[derive(Default, Debug)]
-pub struct Minutes(Mutex<VecDeque<StoredMinute>>);
+pub struct Minutes(Mutex<BTreeMap<u64, QueueTallies>>);
 
-#[derive(Default, Debug)]
-struct StoredMinute {
-    number: u64,
-    queues: HashMap<(Tenant, String), Tally>,
-}
+type QueueTallies = HashMap<(Tenant, String), Tally>;
 
 /// The statistics of one minute for one tenant.
 #[derive(Clone, PartialEq, Default, Debug)]
@@ -48,33 +44,32 @@ impl Minutes {
     pub fn count(&self, tenant: Tenant, queue: &str, counts: Tally) {
         self.change(this_minute(), |minute| {
             let mut key = (tenant, queue.to_owned());
-            if minute.queues.len() >= MAX_QUEUES && !minute.queues.contains_key(&key) {
+            if minute.len() >= MAX_QUEUES && !minute.contains_key(&key) {
                 key.1.clear();
             }
-            *minute.queues.entry(key).or_default() += counts;
+            *minute.entry(key).or_default() += counts;
         });
     }
 
     /// Updates the statistics of the given minute. If the system clock was set back, updates the latest recorded minute
     /// instead.
-    fn change(&self, number: u64, change: impl FnOnce(&mut StoredMinute)) {
-        let mut minutes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if minutes.back().is_none_or(|last| last.number < number) {
-            minutes.push_back(StoredMinute { number, ..StoredMinute::default() });
-            minutes.retain(|minute| minute.number + MAX_MINUTES > number);
+    fn change(&self, number: u64, change: impl FnOnce(&mut QueueTallies)) {
+        let mut minutes = self.0.lock();
+        let number = minutes.last_key_value().map_or(number, |(last, _)| number.max(*last));
+        if !minutes.contains_key(&number) {
+            minutes.retain(|minute, _| minute + MAX_MINUTES > number);
         }
-        minutes.back_mut().map(change);
+        change(minutes.entry(number).or_default());
     }
 
     /// Returns the statistics of these minutes, including minutes without activity. If `tenant` is `None`, adds up the
     /// activity of all tenants.
     pub fn get(&self, tenant: Option<Tenant>, numbers: RangeInclusive<u64>) -> Vec<Minute> {
-        let stored = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = self.0.lock();
         let minute = |number: u64| {
             let mut minute = Minute { number, ..Minute::default() };
-            if let Some(stored) = stored.iter().find(|stored| stored.number == number) {
-                let is_visible = |owner: &Tenant| tenant.is_none_or(|tenant| tenant == *owner);
-                for ((_, queue), tally) in stored.queues.iter().filter(|((owner, _), _)| is_visible(owner)) {
+            for ((owner, queue), tally) in stored.get(&number).into_iter().flatten() {
+                if tenant.is_none_or(|tenant| tenant == *owner) {
                     minute.total += *tally;
                     *minute.queues.entry(queue.clone()).or_default() += *tally;
                 }
@@ -93,7 +88,7 @@ mod tests {
 
     fn push(minutes: &Minutes, number: u64, tenant: Tenant, queue: &str) {
         minutes.change(number, |minute| {
-            minute.queues.entry((tenant, queue.to_owned())).or_default().push_messages += 1;
+            minute.entry((tenant, queue.to_owned())).or_default().push_messages += 1;
         });
     }
 
@@ -110,7 +105,7 @@ mod tests {
         assert_eq!(counts(&minutes.get(Some(T), 1000..=1002)), [(1000, 1), (1001, 0), (1002, 2)]);
         push(&minutes, 1000 + MAX_MINUTES, T, "q");
         assert_eq!(counts(&minutes.get(Some(T), 1000..=1002)), [(1000, 0), (1001, 0), (1002, 2)]);
-        assert_eq!(minutes.0.lock().unwrap().len(), 3);
+        assert_eq!(minutes.0.lock().len(), 3);
     }
 
     #[test]

@@ -22,18 +22,6 @@ pub enum Operation {
     Ack,
 }
 
-impl Operation {
-    pub const ALL: [Operation; 3] = [Operation::Push, Operation::Pop, Operation::Ack];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Operation::Push => "push",
-            Operation::Pop => "pop",
-            Operation::Ack => "ack",
-        }
-    }
-}
-
 /// Counters for one kind of request: pushes, pops or acknowledgments.
 #[derive(Default, Debug)]
 pub struct Counts {
@@ -54,7 +42,8 @@ impl Counts {
 
 #[derive(Default, Debug)]
 pub struct Metrics {
-    operations: [Counts; 3],
+    /// The counters of pushes, pops and acknowledgments, in this order.
+    pub operations: [Counts; 3],
     pub targeted: AtomicU64,
     /// Number of pops that name no partition.
     pub wildcard: AtomicU64,
@@ -116,7 +105,6 @@ impl Metrics {
         struct Settled {
             #[serde(default)]
             success: bool,
-            #[serde(default)]
             dlq: Option<bool>,
         }
         let results = serde_json::from_str::<Vec<Settled>>(results).unwrap_or_default();

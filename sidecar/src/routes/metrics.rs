@@ -7,7 +7,7 @@ use crate::json::rows;
 use crate::metrics::exposition::{CONTENT_TYPE, Exposition};
 use crate::metrics::minutes::this_minute;
 use crate::metrics::tally::Tally;
-use crate::metrics::{Counts, Operation, process};
+use crate::metrics::{Counts, process};
 use crate::samples::{COUNTS, DLQ_METRICS};
 use crate::state::{App, Shared};
 use axum::extract::State;
@@ -28,15 +28,14 @@ pub async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response 
     if accepts.contains("openmetrics") || accepts.contains("text/plain") {
         return prometheus(State(app)).await;
     }
-    let sum = |of: fn(&Counts) -> &AtomicU64| -> u64 {
-        Operation::ALL.iter().map(|operation| of(app.metrics.of(*operation)).load(Relaxed)).sum()
-    };
+    let operations = &app.metrics.operations;
+    let sum = |of: fn(&Counts) -> &AtomicU64| operations.iter().map(|counts| of(counts).load(Relaxed)).sum::<u64>();
     let (size, idle, waiting) = app.database.pool_status();
     let (user, system) = process::cpu_micros();
     ok(&json!({
         "uptime": app.started.elapsed().as_secs(),
         "connections": app.metrics.connections.load(Relaxed),
-        "waitingPops": app.pops.waiting().iter().map(|(_, _, pops)| pops).sum::<usize>(),
+        "waitingPops": app.pops.queues.waiting().iter().map(|(_, _, pops)| pops).sum::<usize>(),
         "requests": { "total": sum(|counts| &counts.requests), "rate": 0 },
         "messages": { "total": sum(|counts| &counts.messages), "rate": 0 },
         "database": { "poolSize": size, "idleConnections": idle, "waitingRequests": waiting },
@@ -74,7 +73,7 @@ async fn write_values(app: &Shared, text: &mut Exposition) {
     let (size, idle, _) = app.database.pool_status();
     let buffer = buffer_status(app).await;
     let App { metrics, maintenance, response_memory: responses, request_memory: requests, .. } = &**app;
-    let [push, pop, ack] = Operation::ALL.map(|operation| metrics.of(operation));
+    let [push, pop, ack] = &metrics.operations;
     let count = |counter: &AtomicU64| counter.load(Relaxed) as f64;
     let flag = |is_on: bool| f64::from(u8::from(is_on));
     let values = [
@@ -115,7 +114,8 @@ type Metric<Source, Number> = (&'static str, &'static str, fn(&Source) -> Number
 
 /// Writes the metrics of database calls for each kind of request.
 fn write_calls(app: &App, text: &mut Exposition) {
-    let operations = Operation::ALL.map(|operation| (("op", operation.name()), app.metrics.of(operation)));
+    let [push, pop, ack] = &app.metrics.operations;
+    let operations = [(("op", "push"), push), (("op", "pop"), pop), (("op", "ack"), ack)];
     let metrics: [Metric<Counts, f64>; 3] = [
         ("queen_batches_fired_total", "Calls to the database.", |counts| counts.batches.load(Relaxed) as f64),
         ("queen_batch_items_fired_total", "Messages in these calls.", |counts| counts.batch_items.load(Relaxed) as f64),
@@ -132,7 +132,7 @@ fn write_calls(app: &App, text: &mut Exposition) {
 /// Writes the metrics that this sidecar counts for each queue: waiting pops, and requests in the last full minute.
 fn write_own_queues(app: &App, text: &mut Exposition) {
     let mut waiting = BTreeMap::<String, usize>::new();
-    for (_, queue, pops) in app.pops.waiting() {
+    for (_, queue, pops) in app.pops.queues.waiting() {
         *waiting.entry(queue).or_default() += pops;
     }
     let help = "Waiting pops. The label queue is empty for pops that select queues by the options namespace and task.";

@@ -5,6 +5,7 @@ use super::context::{Context, HandlerResult, json};
 use crate::error::Problem;
 use crate::long_poll::{PopRequest, Target};
 use crate::metrics::Operation;
+use axum::Extension;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -64,17 +65,11 @@ async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
         return Ok(paused(conflation));
     }
     counts.messages.fetch_add(popped.messages as u64, Relaxed);
-    let queue = match &target {
-        Target::Queue(queue) | Target::Partition { queue, .. } => queue,
-        Target::Matching { .. } => popped.queue.as_deref().unwrap_or_default(),
-    };
+    let queue = popped.queue.as_deref().unwrap_or(target.queue());
     app.metrics.popped(caller.tenant, queue, popped.messages, popped.lag);
     let Some(body) = popped.body else { return Ok(StatusCode::NO_CONTENT.into_response()) };
-    let mut response = json(StatusCode::OK, body);
-    if let Some(memory) = popped.memory {
-        response.extensions_mut().insert(Arc::new(memory));
-    }
-    Ok(response)
+    let memory = popped.memory.map(|memory| Extension(Arc::new(memory)));
+    Ok((memory, json(StatusCode::OK, body)).into_response())
 }
 
 fn paused(conflation: Option<bool>) -> Response {

@@ -118,7 +118,7 @@ pub async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Re
 pub async fn notify(context: Context, body: Bytes) -> HandlerResult {
     let [queue] = json_body::object(json_body::text(&body)?, &["queue"])?;
     let queue = json_body::string(queue, "queue")?.ok_or_else(|| Problem::bad_request("queue is required"))?;
-    context.app.pops.notify(context.caller.tenant, &queue);
+    context.app.pops.queues.notify(context.caller.tenant, &queue);
     Ok(ok(&value!({ "status": "ok" })))
 }
 
