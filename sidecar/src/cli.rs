@@ -1,21 +1,14 @@
 //! The command line of the program `queen`.
 
 use crate::config::Config;
-use crate::dlq_cli::Dlq;
-use crate::server;
-use clap::{Parser, Subcommand};
-use std::process::ExitCode;
+use crate::dlq_cli::{Dlq, Failure, Outcome};
+use crate::{secrets, server};
+use clap::Parser;
 
 /// Run the HTTP server of queen, a message broker inside PostgreSQL, or manage queen's dead letters
 #[derive(Parser)]
 #[command(name = "queen", version, arg_required_else_help = true)]
-pub struct Cli {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+enum Cli {
     /// Run the sidecar: serve the HTTP API of a database with the extension
     Serve(Box<Config>),
     /// Check whether a running sidecar is healthy
@@ -29,23 +22,16 @@ enum Command {
     Dlq(Box<Dlq>),
 }
 
-impl Cli {
-    pub fn run(self) -> ExitCode {
-        let result = match self.command {
-            Command::Dlq(dlq) => return dlq.run(),
-            Command::Serve(config) => server::run(*config),
-            Command::Health { port } => match ureq::get(format!("http://127.0.0.1:{port}/health")).call() {
-                Ok(_) => Ok(()),
-                Err(error) => Err(format!("the sidecar on port {port} is not healthy: {error}")),
-            },
-        };
-        match result {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                eprintln!("queen: {error}");
-                ExitCode::FAILURE
-            }
-        }
+/// Reads the secrets and the command line, and runs the command.
+pub fn run() -> Outcome {
+    secrets::read_files().map_err(Failure::failed)?;
+    match Cli::parse() {
+        Cli::Dlq(dlq) => dlq.run(),
+        Cli::Serve(config) => server::run(*config).map_err(Failure::failed),
+        Cli::Health { port } => match ureq::get(format!("http://127.0.0.1:{port}/health")).call() {
+            Ok(_) => Ok(()),
+            Err(error) => Err(Failure::failed(format!("the sidecar on port {port} is not healthy: {error}"))),
+        },
     }
 }
 

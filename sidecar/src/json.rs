@@ -37,3 +37,10 @@ pub fn truncate(list: &mut Vec<Value>, max_bytes: usize) {
     });
     list.truncate(fitting.count());
 }
+
+pub fn merge(mut object: Value, more: Value) -> Value {
+    if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
+        object.extend(more);
+    }
+    object
+}

@@ -1,5 +1,5 @@
 use crate::database::dead_letters::DISCARD;
-use crate::dlq_cli::filter::Selection;
+use crate::dlq_cli::filter::{Selection, check_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::{Session, id, json_text};
 use clap::Args;
@@ -47,7 +47,7 @@ impl Discard {
         }
         let count = db.call(DISCARD, &[&json_text(&self)?]).await?;
         if count == 0 && self.filter.is_some() {
-            self.selection.filter.check_names(db).await?;
+            check_names(db, &self.selection.filter.queue, &self.selection.filter.consumer_group).await?;
             return Err(Failure::not_found("no pending dead letter matches the filter: nothing was discarded"));
         }
         if count == 0 {

@@ -54,7 +54,7 @@ impl Events {
         let found = db.call(EVENTS, &params).await?;
         let events = rows(&found, "events");
         if events.is_empty() {
-            check_names(db, self.queue.as_deref(), None).await?;
+            check_names(db, &self.queue, &None).await?;
         }
         db.print(&found, || match (records, self.plan) {
             (true, _) => table("seq at actor action queue consumerGroup dlqId planId detail", events),

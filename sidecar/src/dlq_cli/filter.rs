@@ -33,13 +33,6 @@ pub struct Filter {
     pub to: Option<String>,
 }
 
-impl Filter {
-    /// Returns an error if the queue or the consumer group in this filter does not exist.
-    pub async fn check_names(&self, db: &Session) -> Result<(), Failure> {
-        check_names(db, self.queue.as_deref(), self.consumer_group.as_deref()).await
-    }
-}
-
 /// A filter for commands that change dead letters.
 #[derive(Args, Serialize)]
 pub struct Selection {
@@ -64,7 +57,7 @@ impl Selection {
 
 /// Returns an error if the queue or its consumer group does not exist. Checking the names lets a command tell a
 /// misspelt queue or group from one without dead letters.
-pub async fn check_names(db: &Session, queue: Option<&str>, group: Option<&str>) -> Result<(), Failure> {
+pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<String>) -> Result<(), Failure> {
     let Some(queue) = queue else { return Ok(()) };
     if db.call(HAS_QUEUE, &[&queue]).await? != true {
         return Err(Failure::not_found(format!("there is no queue {queue}")));

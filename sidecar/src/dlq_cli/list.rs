@@ -1,5 +1,6 @@
+use crate::database::Param;
 use crate::database::dead_letters::{LIST, WHOLE_PAYLOAD};
-use crate::dlq_cli::filter::Filter;
+use crate::dlq_cli::filter::{Filter, check_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::table;
@@ -35,7 +36,7 @@ impl List {
     pub async fn run(self, db: &Session) -> Outcome {
         let mut page = self.page(db, self.after.as_deref(), self.limit).await?;
         if rows(&page, "records").is_empty() {
-            self.filter.check_names(db).await?;
+            check_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()
@@ -44,7 +45,9 @@ impl List {
         {
             more = format!("more: --after {next}");
             let count = rows(&page, "records").len();
-            db.note_beside_json(&format!("the first {count} records, and there are more: --limit, or --after {next}"));
+            if db.prints_json {
+                eprintln!("queen: the first {count} records, and there are more: --limit, or --after {next}");
+            }
         }
         let mut columns = "id queue consumerGroup status failureClass errorCode attempts failedAt error".to_owned();
         if self.payload {
@@ -58,24 +61,8 @@ impl List {
     async fn page(&self, db: &Session, after: Option<&str>, limit: i32) -> Result<Value, Failure> {
         let Filter { queue, consumer_group, class, code, fingerprint, from, to } = &self.filter;
         let is_redacted = !self.payload;
-        db.call(
-            LIST,
-            &[
-                queue,
-                consumer_group,
-                class,
-                code,
-                fingerprint,
-                &self.status,
-                from,
-                to,
-                &after,
-                &limit,
-                &is_redacted,
-                &WHOLE_PAYLOAD,
-            ],
-        )
-        .await
+        let filter: &[Param<'_>] = &[queue, consumer_group, class, code, fingerprint, &self.status, from, to];
+        db.call(LIST, &[filter, &[&after, &limit, &is_redacted, &WHOLE_PAYLOAD]].concat()).await
     }
 }
 

@@ -18,24 +18,16 @@ mod table;
 
 use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN};
 use clap::{Args, Subcommand};
-use outcome::{Failure, Outcome};
+pub use outcome::{Failure, Outcome};
 use session::Session;
-use std::process::ExitCode;
 
 /// Arguments of `queen dlq`.
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub struct Dlq {
     /// Connection string of the database; the login needs queen_viewer to read dead letters and queen_operator to act
-    #[arg(
-        long,
-        env = "DATABASE_URL",
-        hide_env_values = true,
-        global = true,
-        default_value = "",
-        hide_default_value = true
-    )]
-    database_url: String,
+    #[arg(long, env = "DATABASE_URL", hide_env_values = true, global = true)]
+    database_url: Option<String>,
     /// Print JSON, for programs
     #[arg(long, global = true)]
     json: bool,
@@ -91,7 +83,11 @@ Examples:
 The command fails while messages of the canary have failed again or are pending, unless --force is given.")]
     Widen(plan_steps::Widen),
     /// Pause a running plan
-    Pause(plan_steps::Pause),
+    Pause {
+        /// Id of the replay plan
+        #[arg(value_parser = session::id)]
+        plan: uuid::Uuid,
+    },
     /// Continue a paused plan
     Resume(plan_steps::Start),
     /// End a plan; messages that it has replayed stay in their queues
@@ -114,16 +110,13 @@ Examples:
 }
 
 impl Dlq {
-    pub fn run(self) -> ExitCode {
-        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime,
-            Err(error) => return Failure::failed(format!("cannot start the runtime: {error}")).report(),
-        };
-        runtime.block_on(self.run_command()).unwrap_or_else(Failure::report)
+    pub fn run(self) -> Outcome {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(|e| Failure::failed(format!("cannot start the runtime: {e}")))?.block_on(self.run_command())
     }
 
     async fn run_command(self) -> Outcome {
-        let db = &Session::open(&self.database_url, self.json).await?;
+        let db = &Session::open(self.database_url.as_deref(), self.json).await?;
         match self.command {
             Command::List(command) => command.run(db).await,
             Command::Show(command) => command.run(db).await,
@@ -131,7 +124,7 @@ impl Dlq {
             Command::Approve(command) => command.run(db, APPROVE).await,
             Command::Run(command) => command.run(db, RUN).await,
             Command::Widen(command) => command.run(db).await,
-            Command::Pause(command) => command.run(db, PAUSE).await,
+            Command::Pause { plan } => plan_steps::print_status(db, &db.call(PAUSE, &[&plan]).await?),
             Command::Resume(command) => command.run(db, RESUME).await,
             Command::Cancel(command) => command.run(db, CANCEL).await,
             Command::PauseGroup(command) => command.run(db).await,

@@ -19,7 +19,7 @@ const COMMANDS: [(&str, &str); 4] = [
     ("in ids", "by --id"),
 ];
 
-pub type Outcome = Result<ExitCode, Failure>;
+pub type Outcome = Result<(), Failure>;
 
 /// The error message and the exit status of a failed command.
 #[derive(PartialEq, Eq, Debug)]
@@ -54,9 +54,9 @@ impl Failure {
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
-        let status = error.status();
-        let CallError::Refused { state, message } = error else { return Failure::failed(error.to_string()) };
-        match ErrorKind::ALL.iter().find(|kind| kind.sqlstate() == state) {
+        let (status, kind) = (error.status(), error.kind());
+        let CallError::Refused { message, .. } = error else { return Failure::failed(error.to_string()) };
+        match kind {
             Some(ErrorKind::PlanNotFound | ErrorKind::DeadLetterNotFound) => Failure::not_found(message),
             Some(ErrorKind::ApprovalRequired | ErrorKind::OwnPlan) => Failure::needs_approval(message),
             _ if status == StatusCode::BAD_REQUEST => Failure::usage(message),

@@ -1,5 +1,5 @@
 use crate::database::dead_letters::{HAS_QUEUE, MAKE_PLAN, PLAN, PLANS};
-use crate::dlq_cli::filter::Selection;
+use crate::dlq_cli::filter::{Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::plan_steps::{paused_groups, print_status};
@@ -108,15 +108,15 @@ impl Plan {
         self.repair = self.repair_file.as_deref().map(read_payload).transpose()?;
         // Do a dry run first, to avoid creating an empty replay plan.
         let is_dry_run = std::mem::replace(&mut self.dry_run, true);
-        let mut plan = self.create(db).await?;
+        let mut plan = db.call(MAKE_PLAN, &[&json_text(&self)?]).await?;
         if plan["planned"] == 0 {
-            self.selection.filter.check_names(db).await?;
+            check_names(db, &self.selection.filter.queue, &self.selection.filter.consumer_group).await?;
             return Err(Failure::not_found("no pending dead letter is selected: no plan was made"));
         }
         self.dry_run = is_dry_run;
         if !self.dry_run {
             let overtaken = plan["overtaken"].take();
-            plan = self.create(db).await?;
+            plan = db.call(MAKE_PLAN, &[&json_text(&self)?]).await?;
             plan["overtaken"] = overtaken;
         }
         if !self.show_payload {
@@ -124,10 +124,6 @@ impl Plan {
         }
         let destination = self.destination(db).await?;
         db.print(&plan, || self.describe(&plan, &destination))
-    }
-
-    async fn create(&self, db: &Session) -> Result<Value, Failure> {
-        db.call(MAKE_PLAN, &[&json_text(self)?]).await
     }
 
     async fn destination(&self, db: &Session) -> Result<String, Failure> {

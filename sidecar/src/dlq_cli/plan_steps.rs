@@ -7,9 +7,8 @@ use crate::dlq_cli::session::{Session, id};
 use crate::dlq_cli::table::{short, text};
 use crate::json::rows;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
-use std::io::IsTerminal;
 use uuid::Uuid;
 
 /// Advances all running replay plans for 250 ms. `queen dlq` runs replay plans itself while it waits, so it needs no
@@ -30,20 +29,6 @@ pub struct Decision {
 impl Decision {
     pub async fn run(self, db: &Session, statement: Statement) -> Outcome {
         print_status(db, &db.call(statement, &[&self.plan, &self.note]).await?)
-    }
-}
-
-/// Arguments of `queen dlq pause`.
-#[derive(Args)]
-pub struct Pause {
-    /// Id of the replay plan
-    #[arg(value_parser = id)]
-    plan: Uuid,
-}
-
-impl Pause {
-    pub async fn run(self, db: &Session, statement: Statement) -> Outcome {
-        print_status(db, &db.call(statement, &[&self.plan]).await?)
     }
 }
 
@@ -97,34 +82,26 @@ pub fn print_status(db: &Session, status: &Value) -> Outcome {
 /// Runs a replay plan until it stops, and shows its progress. Fails if the replay plan was paused or cancelled, or
 /// could not replay some messages.
 async fn wait_until_stopped(db: &Session, plan: Uuid, mut status: Value) -> Outcome {
-    let bar = progress_bar(&status);
+    // indicatif hides the progress bar if standard error is not a terminal.
+    let bar = ProgressBar::new(count(&status, "planned"));
+    if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} {msg} {elapsed}") {
+        bar.set_style(style);
+    }
     while status["state"] == "running" {
-        db.run(RUN_REPLAYS).await?;
+        db.client.batch_execute(RUN_REPLAYS).await?;
         status = db.call(PLAN, &[&plan]).await?;
         bar.set_position(count(&status, "planned").saturating_sub(count(&status, "remaining")));
         bar.set_message(results(&status));
     }
     bar.finish_and_clear();
-    let printed = print_status(db, &status)?;
+    print_status(db, &status)?;
     let (failed, refused) = (count(&status, "failed"), count(&status, "refused"));
     match status["state"].as_str() {
-        Some("done" | "canary_done") if failed + refused == 0 => Ok(printed),
+        Some("done" | "canary_done") if failed + refused == 0 => Ok(()),
         Some("done" | "canary_done") => Err(Failure::failed(format!(
             "some records were not replayed: {failed} failed, {refused} refused; they are dead letters as before"
         ))),
         _ => Err(Failure::failed(format!("the plan is {}", text(&status["state"])))),
-    }
-}
-
-/// Creates a progress bar on standard error, which is hidden if standard error is not a terminal.
-fn progress_bar(status: &Value) -> ProgressBar {
-    let bar = ProgressBar::new(count(status, "planned"));
-    if !std::io::stderr().is_terminal() {
-        bar.set_draw_target(ProgressDrawTarget::hidden());
-    }
-    match ProgressStyle::with_template("{wide_bar} {pos}/{len} {msg} {elapsed}") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
     }
 }
 

@@ -8,7 +8,8 @@ use serde_json::value::RawValue;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-#[derive(Args)]
+/// Options of `queen dlq repair`. The JSON of these options has the keys of `POST /api/v1/dlq/{id}/repair`.
+#[derive(Args, Serialize)]
 #[command(after_help = "\
 Examples:
   queen dlq show 8f1c… --payload --json | jq .record.data > payload.json
@@ -23,32 +24,25 @@ pub struct Repair {
     id: Uuid,
     /// File with the corrected payload as JSON; - reads standard input
     #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
     payload_file: PathBuf,
+    #[arg(skip)]
+    payload: Option<Box<RawValue>>,
     /// Why the payload was corrected, for the audit log
     #[arg(long)]
     reason: String,
     /// Send the message to this queue [default: its own queue]
-    #[arg(long, value_name = "QUEUE")]
-    to_queue: Option<String>,
-    /// Send the message to this partition [default: its own partition]
-    #[arg(long, value_name = "PARTITION")]
-    to_partition: Option<String>,
-}
-
-/// The JSON body of `POST /api/v1/dlq/{id}/repair`.
-#[derive(Serialize)]
-struct Body {
-    payload: Box<RawValue>,
-    reason: String,
+    #[arg(long = "to-queue")]
     queue: Option<String>,
+    /// Send the message to this partition [default: its own partition]
+    #[arg(long = "to-partition")]
     partition: Option<String>,
 }
 
 impl Repair {
-    pub async fn run(self, db: &Session) -> Outcome {
-        let payload = read_payload(&self.payload_file)?;
-        let body = Body { payload, reason: self.reason, queue: self.to_queue, partition: self.to_partition };
-        let sent = db.call(REPAIR, &[&self.id, &json_text(&body)?]).await?;
+    pub async fn run(mut self, db: &Session) -> Outcome {
+        self.payload = Some(read_payload(&self.payload_file)?);
+        let sent = db.call(REPAIR, &[&self.id, &json_text(&self)?]).await?;
         let [queue, partition, message] = ["queue", "partition", "messageId"].map(|key| text(&sent[key]));
         db.print(&sent, || format!("repaired: message {message} in queue {queue}, partition {partition}"))
     }

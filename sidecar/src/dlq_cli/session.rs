@@ -5,21 +5,19 @@ use crate::dlq_cli::outcome::{Failure, Outcome};
 use serde::Serialize;
 use serde_json::Value;
 use std::io::Write;
-use std::process::ExitCode;
 use tokio_postgres::Client;
 use uuid::Uuid;
 
 /// A database connection that uses the operator's own login.
 pub struct Session {
-    client: Client,
-    prints_json: bool,
+    pub client: Client,
+    pub prints_json: bool,
 }
 
 impl Session {
-    pub async fn open(url: &str, prints_json: bool) -> Result<Session, Failure> {
-        if url.is_empty() {
-            return Err(Failure::usage("no database is given: set DATABASE_URL or --database-url"));
-        }
+    pub async fn open(url: Option<&str>, prints_json: bool) -> Result<Session, Failure> {
+        let missing = || Failure::usage("no database is given: set DATABASE_URL or --database-url");
+        let url = url.filter(|url| !url.is_empty()).ok_or_else(missing)?;
         let target = Target::new(url, "queen dlq").map_err(Failure::usage)?;
         let client = target.connect().await.map_err(|error| {
             let hint = error.as_db_error().and_then(|db| db.hint()).map(|hint| format!("\nhint: {hint}"));
@@ -37,28 +35,13 @@ impl Session {
             .map_err(|error| Failure::failed(format!("the database returned invalid JSON: {error}")))
     }
 
-    /// Runs SQL statements that cannot be part of a transaction.
-    pub async fn run(&self, sql: &str) -> Result<(), Failure> {
-        self.client.simple_query(sql).await?;
-        Ok(())
-    }
-
     /// Prints the result of a command: as JSON if the user has passed `--json`, and otherwise as text.
     pub fn print(&self, result: &Value, text: impl FnOnce() -> String) -> Outcome {
         let output = if self.prints_json { result.to_string() } else { text() };
         match writeln!(std::io::stdout(), "{}", output.trim_end()) {
             // Report no error if the program that reads the output, such as `head`, has ended.
-            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
-            Err(error) => Err(Failure::failed(format!("cannot print: {error}"))),
-            Ok(()) => Ok(ExitCode::SUCCESS),
-        }
-    }
-
-    /// Prints a note on standard error, but only with `--json`. Without `--json`, the caller includes the note in its
-    /// normal output.
-    pub fn note_beside_json(&self, note: &str) {
-        if self.prints_json {
-            eprintln!("queen: {note}");
+            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+            written => written.map_err(|error| Failure::failed(format!("cannot print: {error}"))),
         }
     }
 }

@@ -3,9 +3,9 @@ use crate::dlq_cli::filter::check_names;
 use crate::dlq_cli::outcome::Outcome;
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{short, table};
-use crate::json::rows;
+use crate::json::{merge, rows};
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -30,7 +30,7 @@ impl Stats {
     pub async fn run(self, db: &Session) -> Outcome {
         let stats = db.call(STATS, &[&self.queue, &self.group, &self.minutes]).await?;
         if rows(&stats, "groups").is_empty() {
-            check_names(db, self.queue.as_deref(), self.group.as_deref()).await?;
+            check_names(db, &self.queue, &self.group).await?;
         }
         db.print(&stats, || describe(&stats))
     }
@@ -41,15 +41,11 @@ fn describe(stats: &Value) -> String {
     let columns = "queue consumerGroup pending approved oldestPendingAt arrivalsPerMinute netPerMinute \
                    replaysFailedAgain severity owner";
     let mut output = table(columns, groups);
-    let of_group = |group: &Value, failure: &Value| {
-        let mut row = failure.clone();
-        ["queue", "consumerGroup"].into_iter().for_each(|key| row[key] = group[key].clone());
-        row
-    };
-    let failures: Vec<Value> = groups
-        .iter()
-        .flat_map(|group| rows(group, "topFingerprints").iter().map(move |failure| of_group(group, failure)))
-        .collect();
+    let mut failures = Vec::new();
+    for group in groups {
+        let names = json!({ "queue": group["queue"], "consumerGroup": group["consumerGroup"] });
+        failures.extend(rows(group, "topFingerprints").iter().map(|failure| merge(failure.clone(), names.clone())));
+    }
     if !failures.is_empty() {
         output += &format!("\n\n{}\n", table("queue consumerGroup count class code fingerprint", &failures));
     }

@@ -1,6 +1,7 @@
 //! Reports this sidecar's request and message counts in the JSON format of Queen MQ.
 
 use super::context::Context;
+use crate::json::merge;
 use crate::metrics::minutes::{MAX_MINUTES, Minute, this_minute};
 use crate::metrics::process;
 use crate::metrics::tally::Tally;
@@ -156,13 +157,6 @@ pub fn queue_point(minute: &Minute, queue: &str, tally: &Tally, hostname: &str) 
 /// Converts a count per minute to a rate per second.
 pub fn per_second(count: u64) -> f64 {
     round(count as f64 / 60.0)
-}
-
-pub fn merge(mut object: Value, more: Value) -> Value {
-    if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
-        object.extend(more);
-    }
-    object
 }
 
 pub fn round(number: f64) -> f64 {

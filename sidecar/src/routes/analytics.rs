@@ -1,11 +1,11 @@
 //! `/api/v1/analytics/…`: data for dashboards.
 
-use super::activity::{Activity, counts, merge, queue_point, round};
+use super::activity::{Activity, counts, queue_point, round};
 use super::context::{Context, HandlerResult, ok};
 use super::counts::sum;
 use crate::database::Statement;
 use crate::error::Problem;
-use crate::json::rows;
+use crate::json::{merge, rows};
 use crate::metrics::minutes::Minute;
 use crate::metrics::process;
 use crate::metrics::tally::Tally;

@@ -1,12 +1,12 @@
 //! `/api/v1/consumer-groups…`
 
-use super::activity::merge;
 use super::context::{Context, HandlerResult, Params, ok};
 use super::counts;
 use crate::database::Statement;
 use crate::database::dead_letters::{GROUP, PAUSE_GROUP, RESUME_GROUP};
 use crate::error::Problem;
 use crate::http::json_body;
+use crate::json::merge;
 use crate::samples::{COUNTS, MAX_PARTITIONS};
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode};

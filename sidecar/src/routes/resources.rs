@@ -1,11 +1,11 @@
 //! `/api/v1/resources/…`: message counts by queue, `namespace` and `task`.
 
-use super::activity::{merge, per_second};
+use super::activity::per_second;
 use super::context::{Context, HandlerResult, json, ok};
 use super::counts;
 use crate::database::Statement;
 use crate::error::Problem;
-use crate::json::rows;
+use crate::json::{merge, rows};
 use crate::metrics::minutes::this_minute;
 use crate::metrics::tally::Tally;
 use crate::samples;

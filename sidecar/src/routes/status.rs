@@ -1,12 +1,12 @@
 //! `/api/v1/status…` and `/api/v1/stats/refresh`: counts of stored messages, and the activity of this sidecar.
 
-use super::activity::{Activity, merge, round};
+use super::activity::{Activity, round};
 use super::context::{Context, HandlerResult, ok};
 use super::counts::{self, sum};
 use super::resources::QUEUE;
 use super::system::buffer_status;
 use crate::database::Statement;
-use crate::json::rows;
+use crate::json::{merge, rows};
 use crate::metrics::Operation;
 use crate::metrics::minutes::Minute;
 use crate::samples::COUNTS;
