@@ -40,7 +40,7 @@ pub struct LiveStatus {
 struct View {
     asked: Option<Instant>,
     newest: Option<(Arc<Sample>, Arc<Status>)>,
-    failure: Option<Failure>,
+    failure: Option<Value>,
     history: History,
 }
 
@@ -56,16 +56,10 @@ pub struct Status {
     pub more: usize,
 }
 
-/// Why and since when `queen.status` has been failing.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    pub since: String,
-    pub error: String,
-}
-
 pub struct Now {
     pub status: Arc<Status>,
-    pub failure: Option<Failure>,
+    /// The problem that says why and since when `queen.status` has been failing, or `None` if the query works.
+    pub failure: Option<Value>,
     /// Time until a client can get a newer result of `queen.status`.
     pub next_in: Duration,
 }
@@ -124,8 +118,8 @@ impl View {
             Some(_) => match tokio::time::timeout(MAX_WAIT, query).await {
                 Ok(Ok(sample)) => sample,
                 Ok(Err(error)) => {
-                    let since = self.failure.take().map_or_else(timestamps::now, |failure| failure.since);
-                    self.failure = Some(Failure { since, error: error.to_string() });
+                    let failure = self.failure.get_or_insert(json!({ "kind": "database", "since": timestamps::now() }));
+                    failure["text"] = error.to_string().into();
                     return Ok(());
                 }
                 // The status query keeps running in the background, so a later request gets its result.

@@ -69,29 +69,24 @@ pub struct AuthConfig {
 }
 
 impl AuthConfig {
-    pub(super) fn role_names(&self) -> [(Role, String); 4] {
+    pub(super) fn role_names(&self) -> [(Role, &String); 4] {
         [
-            (Role::Admin, self.jwt_role_admin.clone()),
-            (Role::ReadWrite, self.jwt_role_read_write.clone()),
-            (Role::ReadOnly, self.jwt_role_read_only.clone()),
-            (Role::WriteOnly, self.jwt_role_write_only.clone()),
+            (Role::Admin, &self.jwt_role_admin),
+            (Role::ReadWrite, &self.jwt_role_read_write),
+            (Role::ReadOnly, &self.jwt_role_read_only),
+            (Role::WriteOnly, &self.jwt_role_write_only),
         ]
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+#[value(rename_all = "UPPER")]
 pub enum AcceptedAlgorithms {
-    #[value(name = "HS256")]
     Hs256,
-    #[value(name = "HS384")]
     Hs384,
-    #[value(name = "HS512")]
     Hs512,
-    #[value(name = "RS256")]
     Rs256,
-    #[value(name = "RS384")]
     Rs384,
-    #[value(name = "RS512")]
     Rs512,
     #[value(name = "EdDSA")]
     EdDsa,

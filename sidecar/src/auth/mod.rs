@@ -32,51 +32,30 @@ pub struct Identity {
 }
 
 pub struct Auth {
-    /// The rules for checking tokens, or `None` if authentication is off.
-    rules: Option<Rules>,
-}
-
-struct Rules {
-    tokens: Tokens,
-    skip_paths: Vec<String>,
-    protect_metrics: bool,
-    role_names: [(Role, String); 4],
+    /// Checks tokens, or is `None` if authentication is off.
+    tokens: Option<Tokens>,
+    config: AuthConfig,
 }
 
 impl Auth {
     /// Starts a task that fetches the issuer's public keys, if a URL is configured.
     pub fn new(config: &AuthConfig) -> Result<Auth, String> {
-        if !config.jwt_enabled {
-            return Ok(Auth { rules: None });
-        }
-        let role_names = config.role_names();
-        if role_names.iter().any(|(_, name)| name.is_empty()) {
+        if config.jwt_enabled && config.role_names().iter().any(|(_, name)| name.is_empty()) {
             return Err("JWT_ROLE_ADMIN, _READ_WRITE, _READ_ONLY and _WRITE_ONLY must not be empty".to_owned());
         }
-        let skip_paths = config.jwt_skip_paths.iter().map(|path| path.trim().to_owned()).collect();
-        let tokens = Tokens::new(config)?;
-        Ok(Auth { rules: Some(Rules { tokens, skip_paths, protect_metrics: config.jwt_protect_metrics, role_names }) })
+        Ok(Auth { tokens: config.jwt_enabled.then(|| Tokens::new(config)).transpose()?, config: config.clone() })
     }
 
     /// Checks whether a request is allowed. Does not check the token if the route needs none. Returns 401 if the token
     /// is missing or invalid, 403 if the token's roles do not allow the request, and 503 if the issuer's keys could not
     /// be fetched yet.
     pub async fn authorize(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Identity, Problem> {
-        let Some(rules) = &self.rules else {
+        let Some(tokens) = &self.tokens else {
             return Ok(Identity { subject: None, may_change: true, may_govern: true });
         };
-        rules.authorize(method, path, headers).await.map_err(|refusal| {
-            tracing::debug!(%method, path, %refusal, "request refused");
-            refusal.into()
-        })
-    }
-}
-
-impl Rules {
-    async fn authorize(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Identity, Refusal> {
-        let level = if self.protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
+        let level = if self.config.jwt_protect_metrics && matches!(path, "/metrics" | "/metrics/prometheus") {
             Level::ReadOnly
-        } else if self.skip_paths.iter().any(|skipped| skipped == path) {
+        } else if self.config.jwt_skip_paths.iter().any(|skipped| skipped.trim() == path) {
             Level::Public
         } else {
             required_level(method, path)
@@ -84,13 +63,15 @@ impl Rules {
         if level == Level::Public {
             return Ok(Identity::default());
         }
-        let claims = self.tokens.check(headers, now()).await?;
-        let has = |level| {
-            let satisfying = self.role_names.iter().filter(|(role, _)| role.satisfies(level));
-            satisfying.into_iter().any(|(_, name)| claims.roles.contains(name))
+        let refuse = |refusal: Refusal| {
+            tracing::debug!(%method, path, %refusal, "request refused");
+            Problem::from(refusal)
         };
+        let claims = tokens.check(headers, now()).await.map_err(refuse)?;
+        let roles = self.config.role_names();
+        let has = |level| roles.iter().any(|(role, name)| role.satisfies(level) && claims.roles.contains(name));
         if !has(level) {
-            return Err(Refusal::Forbidden);
+            return Err(refuse(Refusal::Forbidden));
         }
         let (may_change, may_govern) = (has(Level::ReadWrite), has(Level::Admin));
         Ok(Identity { subject: claims.subject, may_change, may_govern })

@@ -3,11 +3,10 @@
 use super::{Kind, Request, conflict_keys, shard_key};
 use crate::database::Statement;
 use crate::http::tenant::Tenant;
-use crate::json::push_string;
+use crate::json;
 use crate::metrics::Operation;
 use queen_core::payload::AckItem;
 use serde_json::value::RawValue;
-use std::fmt::Write;
 
 pub struct Ack;
 
@@ -32,9 +31,7 @@ impl Ack {
             let id = item.partition_id.as_deref().filter(|id| id.as_bytes().get(14) == Some(&b'8'))?;
             id.get(34..)
         }));
-        let mut request = String::from("{\"consumerGroup\":");
-        push_string(&mut request, group);
-        _ = write!(request, ",\"acknowledgments\":{json}}}");
+        let request = format!(r#"{{"consumerGroup":{},"acknowledgments":{json}}}"#, json::string(group));
         Request { tenant, conflict_keys, shard_key, items: items.len(), json: request, _memory: None }
     }
 }

@@ -9,7 +9,8 @@ mod resend;
 
 pub use buffer::{BufferedPush, Error};
 
-use crate::database::{Database, Statement};
+use crate::batching::{Kind, Push};
+use crate::database::Database;
 use buffer::Buffer;
 use parking_lot::Mutex;
 use std::fs::File;
@@ -17,7 +18,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
-const PUSH: Statement = "SELECT queen.push_batch_json($1)";
 /// Maximum number of pushes that are written to disk together.
 const MAX_PUSHES_PER_SYNC: usize = 1000;
 
@@ -88,7 +88,7 @@ impl Maintenance {
         let (pushes, pops) = (watch::Sender::new(pushes), watch::Sender::new(pops));
         let store = move |tenant, messages: String| {
             let database = database.clone();
-            async move { database.call(tenant, PUSH, &[&messages]).await.map(drop) }
+            async move { database.call(tenant, Push::STATEMENT, &[&messages]).await.map(drop) }
         };
         tokio::spawn(write(buffer.clone(), unwritten));
         tokio::spawn(resend::run(buffer.clone(), pushes.subscribe(), store));

@@ -4,11 +4,12 @@
 //! If a message is sent twice within the queue's deduplication window, the database recognises the second copy by its
 //! transaction id.
 
-use super::buffer::{self, Buffer, BufferedPush};
+use super::buffer::{Buffer, BufferedPush};
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use serde::Serialize;
 use serde_json::value::RawValue;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -16,15 +17,6 @@ use uuid::Uuid;
 
 /// Initial and maximum backoff for sending buffered pushes to PostgreSQL.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-
-/// The reason why buffered pushes cannot be moved to PostgreSQL now.
-#[derive(Debug, thiserror::Error)]
-enum ReplayError {
-    #[error("{0}")]
-    Database(CallError),
-    #[error("the buffer cannot be read or written: {0}")]
-    Buffer(#[from] buffer::Error),
-}
 
 /// A buffered push that PostgreSQL has refused, as saved in a file for the operator.
 #[derive(Serialize)]
@@ -61,14 +53,11 @@ where
 }
 
 /// Stores the oldest buffered pushes in the database with one call, and removes them from the push buffer.
-async fn resend<F>(
+async fn resend<F: Future<Output = Result<(), CallError>>>(
     buffer: &Arc<Buffer>,
     pushes: &[BufferedPush],
     store: &impl Fn(Tenant, String) -> F,
-) -> Result<(), ReplayError>
-where
-    F: Future<Output = Result<(), CallError>>,
-{
+) -> Result<(), Box<dyn Error + Send + Sync>> {
     let Some(BufferedPush { tenant, .. }) = pushes.first() else { return Ok(()) };
     let inside = |push: &BufferedPush| push.array.strip_prefix('[')?.strip_suffix(']').map(str::to_owned);
     let messages = format!("[{}]", pushes.iter().filter_map(inside).collect::<Vec<_>>().join(","));
@@ -83,12 +72,12 @@ where
         }
         Err(CallError::Refused { state, message }) if is_permanent(&state) => {
             tracing::error!(%state, %message, "the database refuses a buffered push; it is kept in the folder failed/");
-            let items = serde_json::from_str(&messages).map_err(std::io::Error::from).map_err(buffer::Error::from)?;
+            let items = serde_json::from_str(&messages)?;
             let refused = RefusedPush { tenant: tenant.0, state: &state, error: &message, items };
-            let refused = serde_json::to_vec(&refused).map_err(std::io::Error::from).map_err(buffer::Error::from)?;
+            let refused = serde_json::to_vec(&refused)?;
             buffer.blocking(move |buffer| buffer.keep_refused(&refused)).await?;
         }
-        Err(error) => return Err(ReplayError::Database(error)),
+        Err(error) => return Err(error.into()),
     }
     let count = pushes.len();
     Ok(buffer.blocking(move |buffer| buffer.remove_oldest(count)).await?)

@@ -4,38 +4,18 @@
 //! Memory is reserved as bytes arrive, so a client cannot exhaust it merely by announcing a large `Content-Length`.
 
 use crate::error::Problem;
-use crate::http::caller::Caller;
 use crate::memory::{Budget, MemoryPermit, SMALL};
-use crate::state::Shared;
 use axum::body::{Body, HttpBody};
-use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Limited};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Number of copies of a request body in memory: the raw bytes and the parsed request.
 const COPIES: usize = 2;
 
-pub async fn read(State(app): State<Shared>, request: Request, next: Next) -> Response {
-    let (mut parts, body) = request.into_parts();
-    let max_pause = Duration::from_secs(app.config.client_timeout_seconds);
-    match read_within(body, app.config.max_body_bytes, max_pause, &app.request_memory).await {
-        Ok((bytes, memory)) => {
-            if let Some(caller) = parts.extensions.get_mut::<Caller>() {
-                caller.body_memory = memory.map(Arc::new);
-            }
-            next.run(Request::from_parts(parts, Body::from(bytes))).await
-        }
-        Err(problem) => problem.into_response(),
-    }
-}
-
-async fn read_within(
+pub async fn read_within(
     mut body: Body,
     max_bytes: usize,
     max_pause: Duration,

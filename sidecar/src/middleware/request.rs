@@ -3,33 +3,29 @@
 use crate::auth::Identity;
 use crate::error::{ErrorText, Problem};
 use crate::http::caller::Caller;
-use crate::http::connection::Client;
 use crate::http::tenant::Tenant;
 use crate::memory::{MemoryPermit, SMALL};
+use crate::middleware::body::read_within;
 use crate::middleware::cross_site;
 use crate::state::Shared;
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_LENGTH, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 const REQUEST_ID: &str = "x-request-id";
 
-pub async fn handle(State(app): State<Shared>, mut request: Request, next: Next) -> Response {
+pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> Response {
     let began = Instant::now();
     let id = request_id(&request);
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let client = request.extensions().get().cloned().unwrap_or_default();
-    let response = match identify(&app, client, &method, &path, request.headers()).await {
-        Ok(caller) => {
-            request.extensions_mut().insert(caller);
-            next.run(request).await
-        }
+    let response = match admit(&app, request).await {
+        Ok(request) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
     let mut response = hold_memory(&app, &method, response).await;
@@ -52,20 +48,22 @@ pub async fn handle(State(app): State<Shared>, mut request: Request, next: Next)
     response
 }
 
-async fn identify(
-    app: &Shared,
-    client: Client,
-    method: &Method,
-    path: &str,
-    headers: &HeaderMap,
-) -> Result<Caller, Problem> {
+/// Checks that a request is allowed, then reads its body, and adds the [`Caller`] to the request.
+async fn admit(app: &Shared, request: Request) -> Result<Request, Problem> {
+    let (mut request, body) = request.into_parts();
+    let (method, path, headers) = (&request.method, request.uri.path(), &request.headers);
     if !app.config.auth.jwt_enabled {
         cross_site::check_host(headers, &app.config.allowed_hosts)?;
     }
     cross_site::check_page(path, headers)?;
     let Identity { subject, may_change, may_govern } = app.auth.authorize(method, path, headers).await?;
     let tenant = if app.config.tenancy_header { Tenant::from_headers(headers)? } else { Tenant::default() };
-    Ok(Caller { tenant, subject, may_change, may_govern, client, body_memory: None })
+    let client = request.extensions.get().cloned().unwrap_or_default();
+    let max_pause = Duration::from_secs(app.config.client_timeout_seconds);
+    let (body, memory) = read_within(body, app.config.max_body_bytes, max_pause, &app.request_memory).await?;
+    let body_memory = memory.map(Arc::new);
+    request.extensions.insert(Caller { tenant, subject, may_change, may_govern, client, body_memory });
+    Ok(Request::from_parts(request, body.into()))
 }
 
 /// Counts a large response against the memory budget until the client has read it.
@@ -97,10 +95,8 @@ pub async fn explain_wrong_method(response: Response) -> Response {
     let (mut parts, _) = response.into_parts();
     let methods = parts.headers.get(ALLOW).and_then(|allow| allow.to_str().ok()).unwrap_or("another method");
     let problem = Problem::new(parts.status, format!("use {}", methods.replace(',', " or ")));
-    let (explained, body) = problem.into_response().into_parts();
     parts.headers.remove(CONTENT_LENGTH);
-    parts.headers.extend(explained.headers);
-    Response::from_parts(parts, body)
+    (parts.headers, problem).into_response()
 }
 
 /// Returns the request id that the client has sent, or a new id if the client's id is missing, longer than 128

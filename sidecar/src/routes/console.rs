@@ -36,9 +36,8 @@ pub static VERSION: LazyLock<String> = LazyLock::new(|| {
 
 /// The console's compressed files by name. Fonts are not gzipped, because they are already compressed.
 static COMPRESSED: LazyLock<HashMap<&str, Bytes>> = LazyLock::new(|| {
-    let names = FILES.files().filter_map(|file| file.path().to_str());
-    let texts = names.filter(|name| !name.ends_with(".woff2") && *name != SHELL);
-    texts.filter_map(|name| Some((name, compress(FILES.get_file(name)?.contents())?))).collect()
+    let texts = FILES.files().filter(|file| file.path().extension().is_none_or(|extension| extension != "woff2"));
+    texts.filter_map(|file| Some((file.path().to_str()?, compress(file.contents())?))).collect()
 });
 
 fn compress(content: &[u8]) -> Option<Bytes> {

@@ -8,7 +8,7 @@ use crate::json::truncate;
 use crate::live_status::Now;
 use crate::state::Shared;
 use axum::http::header::{ETAG, IF_NONE_MATCH};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use queen_core::actor_name::is_same_person;
 use serde_json::{Value, json};
@@ -19,20 +19,12 @@ const MAX_ITEMS: usize = 50;
 const MAX_ITEM_BYTES: usize = 20 << 10;
 
 pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
-    let Now { status, failure, next_in } = context
-        .app
-        .live_status
-        .get(&context.app.samples, context.caller.tenant)
-        .await
-        .map_err(|error| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-    let mut attention: Vec<Value> = failure
-        .map(|failure| json!({ "kind": "database", "since": failure.since, "text": failure.error }))
-        .into_iter()
-        .chain(problems_of_this_server(&context.app).await)
-        .chain(
-            status.attention.iter().filter(|item| item["kind"] != "approval" || may_approve(&context, item)).cloned(),
-        )
-        .collect();
+    let now = context.app.live_status.get(&context.app.samples, context.caller.tenant).await;
+    let Now { status, failure, next_in } = now.map_err(|error| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    let is_shown = |item: &&Value| item["kind"] != "approval" || may_approve(&context, item);
+    let mut attention = Vec::from_iter(failure);
+    attention.extend(problems_of_this_server(&context.app).await);
+    attention.extend(status.attention.iter().filter(is_shown).cloned());
     let approvals = attention.iter().filter(|item| item["kind"] == "approval" || item["kind"] == "canary_done").count();
     attention.truncate(MAX_ITEMS);
     truncate(&mut attention, MAX_ITEM_BYTES);
@@ -46,13 +38,12 @@ pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     let mut hasher = DefaultHasher::new();
     body.to_string().hash(&mut hasher);
     let tag = format!("\"{:016x}\"", hasher.finish());
-    let tag_header = [(ETAG, HeaderValue::try_from(&tag).unwrap_or(HeaderValue::from_static("")))];
     if headers.get(IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes()) {
-        return Ok((StatusCode::NOT_MODIFIED, tag_header).into_response());
+        return Ok((StatusCode::NOT_MODIFIED, [(ETAG, tag)]).into_response());
     }
     body["at"] = status.at.clone();
     body["nextIn"] = json!(next_in.as_millis() as u64);
-    Ok((tag_header, ok(&body)).into_response())
+    Ok(([(ETAG, tag)], ok(&body)).into_response())
 }
 
 /// Returns whether the caller may approve a replay plan. An approver needs read-write access, and must not be the

@@ -29,7 +29,7 @@ mod transaction;
 
 use crate::database::dead_letters::{PAUSE, RESUME, RUN};
 use crate::error::Problem;
-use crate::middleware::{body, request};
+use crate::middleware::request;
 use crate::state::Shared;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -47,7 +47,6 @@ pub fn router(app: Shared) -> Router {
         .merge(operation())
         .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "Not Found").with_code("no_such_route") })
         .layer(DefaultBodyLimit::disable())
-        .layer(axum::middleware::from_fn_with_state(app.clone(), body::read))
         .layer(axum::middleware::from_fn_with_state(app.clone(), request::handle))
         .with_state(app);
     // Wrap the whole axum `Router` in this layer, because per-route layers run before axum adds the `Allow` header.

@@ -89,15 +89,11 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
         true => maintenance.maintenance.turn_on(switch),
         false => maintenance.maintenance.turn_off(switch),
     });
-    let error = match turned.await {
-        Ok(Ok(())) => {
-            tracing::info!(?switch, is_on, "switched maintenance");
-            return Ok(is_on);
-        }
-        Ok(Err(error)) => error.to_string(),
-        Err(error) => error.to_string(),
+    let Err(error) = turned.await.unwrap_or_else(|error| Err(std::io::Error::other(error).into())) else {
+        tracing::info!(?switch, is_on, "switched maintenance");
+        return Ok(is_on);
     };
-    tracing::error!(folder = %app.config.buffer_dir.display(), error, "cannot switch maintenance");
+    tracing::error!(folder = %app.config.buffer_dir.display(), %error, "cannot switch maintenance");
     let error =
         format!("cannot change the maintenance mode, because the folder FILE_BUFFER_DIR cannot be used: {error}");
     let body = value!({ "error": error, "bufferHealthy": false });

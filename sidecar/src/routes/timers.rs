@@ -35,11 +35,9 @@ async fn call(context: &Context, statement: Statement, params: &[Param<'_>]) -> 
 /// Adds a `code` to an error about a scheduled message, because clients of Queen MQ need the code to recognise the
 /// error.
 fn with_code(error: CallError) -> Problem {
-    let kind = error.kind();
-    let problem = Problem::from(error);
-    match kind {
-        Some(kind) => problem.with_code(kind.verdict()),
-        None => problem,
+    match error.kind() {
+        Some(kind) => Problem::from(error).with_code(kind.verdict()),
+        None => error.into(),
     }
 }
 
