@@ -62,6 +62,25 @@ async fn statements_of_requests_are_cancelled_after_thirty_seconds() {
 }
 
 #[tokio::test]
+async fn a_statement_that_an_administrator_cancels_does_not_report_the_time_limit() {
+    let http = sidecar_with(&[]).await;
+    let _lock = lock_tables(&http).await;
+    let sql = http.sql().await;
+    let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
+                  WHERE datname = current_database() AND wait_event_type = 'Lock'";
+    let cancel_waiting = async {
+        while sql.execute(cancel, &[]).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let response = tokio::select! {
+        response = http.get("/api/v1/traces/names") => response,
+        () = cancel_waiting => panic!("cannot cancel statements"),
+    };
+    assert_eq!(response.expect(500)["error"], "canceling statement due to user request");
+}
+
+#[tokio::test]
 async fn queries_of_consoles_use_half_of_the_connections_and_end_with_their_client() {
     let http = sidecar_with(&[("QUEEN_POOL_SIZE", "6")]).await;
     let _lock = lock_tables(&http).await;

@@ -35,10 +35,21 @@ fn message(error: &DbError) -> String {
         "3F000" => format!("{NO_EXTENSION} ({message})"),
         "42883" => format!("{OLD_EXTENSION} ({message})"),
         "25006" => format!("{READ_ONLY} ({message})"),
-        "57014" => format!("statement cancelled (the time limit is 30 seconds); nothing was changed ({message})"),
         _ if lacks_grant(error) => format!("{NO_ROLE} ({message})"),
         _ => message.to_owned(),
     }
+}
+
+/// Adds the time limit to the error of a statement that the sidecar has cancelled after `limit`. The SQLSTATE alone does
+/// not tell the cause, because `statement_timeout` and `pg_cancel_backend` raise it too.
+pub fn timed_out(mut error: CallError, limit: Duration) -> CallError {
+    if let CallError::Refused { state, message } = &mut error
+        && state == "57014"
+    {
+        let seconds = limit.as_secs();
+        *message = format!("statement cancelled (the time limit is {seconds} seconds); nothing was changed");
+    }
+    error
 }
 
 /// Returns whether a statement failed because the database login lacks a privilege. SQLSTATE 42501 alone does not prove

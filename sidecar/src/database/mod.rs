@@ -252,13 +252,13 @@ impl Database {
         {
             drop(Object::take(connection));
         }
-        let row = result?;
-        if was_cancelled {
+        match result {
             // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
             // failover can undo a commit that the synchronous standby has not confirmed.
-            return Err(CallError::Lost);
+            Ok(_) if was_cancelled => Err(CallError::Lost),
+            Err(error) if was_cancelled => Err(errors::timed_out(error.into(), call.timeout)),
+            result => Ok(result?),
         }
-        Ok(row)
     }
 
     async fn execute(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, Error> {

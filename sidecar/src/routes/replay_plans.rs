@@ -3,7 +3,7 @@
 use super::context::{Context, HandlerResult, json, ok};
 use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, MAKE_PLAN, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
 use crate::database::{Call, CallKind, Param, Statement};
-use crate::error::{CallError, Problem};
+use crate::error::Problem;
 use crate::http::{ids, json_body};
 use crate::state::Shared;
 use axum::extract::Path;
@@ -16,8 +16,6 @@ use uuid::Uuid;
 
 /// Timeout for the SQL functions named in the queue option `deadLetterEffect`.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// SQLSTATE of a cancelled statement.
-const CANCELLED: &str = "57014";
 /// Maximum number of dead letters in one response of `GET /api/v1/dlq/plans/{id}/records`.
 const MAX_RECORDS: i32 = 500;
 
@@ -74,9 +72,6 @@ async fn effect(context: &Context, body: &str) -> Value {
     match result.map(|rows| serde_json::from_str::<Value>(&rows).unwrap_or_default()) {
         Ok(rows) if rows.as_array().is_none_or(Vec::is_empty) => Value::Null,
         Ok(rows) => value!({ "rows": rows, "error": null }),
-        Err(CallError::Refused { state, .. }) if state == CANCELLED => {
-            value!({ "rows": [], "error": format!("the function took longer than {} seconds", EFFECT_TIMEOUT.as_secs()) })
-        }
         Err(error) => value!({ "rows": [], "error": error.to_string() }),
     }
 }
