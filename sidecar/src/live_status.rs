@@ -8,10 +8,11 @@ use crate::http::tenant::Tenant;
 use crate::json::{rows, truncate};
 use crate::samples::{STATUS, Sample, Samples};
 use crate::timestamps;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Minimum time between two calls of `queen.status` for the same tenant.
@@ -39,7 +40,7 @@ pub struct LiveStatus {
 struct View {
     asked: Option<Instant>,
     newest: Option<(Arc<Sample>, Arc<Status>)>,
-    failure: Option<Failure>,
+    failure: Option<Value>,
     history: History,
 }
 
@@ -55,16 +56,10 @@ pub struct Status {
     pub more: usize,
 }
 
-/// Why and since when `queen.status` has been failing.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    pub since: String,
-    pub error: String,
-}
-
 pub struct Now {
     pub status: Arc<Status>,
-    pub failure: Option<Failure>,
+    /// The problem that says why and since when `queen.status` has been failing, or `None` if the query works.
+    pub failure: Option<Value>,
     /// Time until a client can get a newer result of `queen.status`.
     pub next_in: Duration,
 }
@@ -107,7 +102,7 @@ impl LiveStatus {
 
     /// Returns a tenant's cached status. Evicts tenants whose status has not been requested for ten minutes.
     fn view(&self, tenant: Tenant) -> SharedView {
-        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.tenants.lock();
         tenants.retain(|_, (looked, _)| looked.elapsed() < HISTORY_LENGTH);
         let (looked, view) = tenants.entry(tenant).or_insert_with(|| (Instant::now(), Arc::default()));
         *looked = Instant::now();
@@ -123,8 +118,8 @@ impl View {
             Some(_) => match tokio::time::timeout(MAX_WAIT, query).await {
                 Ok(Ok(sample)) => sample,
                 Ok(Err(error)) => {
-                    let since = self.failure.take().map_or_else(timestamps::now, |failure| failure.since);
-                    self.failure = Some(Failure { since, error: error.to_string() });
+                    let failure = self.failure.get_or_insert(json!({ "kind": "database", "since": timestamps::now() }));
+                    failure["text"] = error.to_string().into();
                     return Ok(());
                 }
                 // The status query keeps running in the background, so a later request gets its result.

@@ -3,9 +3,9 @@
 use super::health::{NO_EXTENSION, NO_ROLE, OLD_EXTENSION, READ_ONLY};
 use crate::error::CallError;
 use deadpool_postgres::{PoolError, TimeoutType};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::error::Error;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio_postgres::error::DbError;
 
@@ -35,10 +35,21 @@ fn message(error: &DbError) -> String {
         "3F000" => format!("{NO_EXTENSION} ({message})"),
         "42883" => format!("{OLD_EXTENSION} ({message})"),
         "25006" => format!("{READ_ONLY} ({message})"),
-        "57014" => format!("statement cancelled (the time limit is 30 seconds); nothing was changed ({message})"),
         _ if lacks_grant(error) => format!("{NO_ROLE} ({message})"),
         _ => message.to_owned(),
     }
+}
+
+/// Adds the time limit to the error of a statement that the sidecar has cancelled after `limit`. The SQLSTATE alone does
+/// not tell the cause, because `statement_timeout` and `pg_cancel_backend` raise it too.
+pub fn timed_out(mut error: CallError, limit: Duration) -> CallError {
+    if let CallError::Refused { state, message } = &mut error
+        && state == "57014"
+    {
+        let seconds = limit.as_secs();
+        *message = format!("statement cancelled (the time limit is {seconds} seconds); nothing was changed");
+    }
+    error
 }
 
 /// Returns whether a statement failed because the database login lacks a privilege. SQLSTATE 42501 alone does not prove
@@ -52,12 +63,8 @@ pub fn describe(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {
         return db.message().to_owned();
     }
-    let (mut text, mut cause) = (error.to_string(), error.source());
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 pub fn describe_pool(error: &PoolError) -> String {
@@ -88,7 +95,7 @@ impl ProblemLog {
     }
 
     fn is_due(&self, problem: &'static str, cause: &str, now: Instant) -> bool {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         logged.retain(|_, last| now.duration_since(*last) < LOG_INTERVAL);
         let is_due = logged.len() < MAX_REMEMBERED_PROBLEMS && !logged.contains_key(&(problem, cause.to_owned()));
         if is_due {

@@ -1,14 +1,11 @@
 //! `/console…` and `/`: the web console. `make console` builds the console's files, which are embedded in the sidecar's
 //! binary.
 
-use crate::state::Shared;
-use axum::Router;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY,
 };
 use axum::http::{HeaderMap, HeaderName, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -28,14 +25,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; f
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/", get(respond))
-        .route("/console", get(respond))
-        .route("/console/", get(respond))
-        .route("/console/{*path}", get(respond))
-}
-
 /// The version of queen and of the console's files. The console offers to reload itself when the sidecar's version
 /// changes.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -47,9 +36,8 @@ pub static VERSION: LazyLock<String> = LazyLock::new(|| {
 
 /// The console's compressed files by name. Fonts are not gzipped, because they are already compressed.
 static COMPRESSED: LazyLock<HashMap<&str, Bytes>> = LazyLock::new(|| {
-    let names = FILES.files().filter_map(|file| file.path().to_str());
-    let texts = names.filter(|name| !name.ends_with(".woff2") && *name != SHELL);
-    texts.filter_map(|name| Some((name, compress(FILES.get_file(name)?.contents())?))).collect()
+    let texts = FILES.files().filter(|file| file.path().extension().is_none_or(|extension| extension != "woff2"));
+    texts.filter_map(|file| Some((file.path().to_str()?, compress(file.contents())?))).collect()
 });
 
 fn compress(content: &[u8]) -> Option<Bytes> {
@@ -62,7 +50,7 @@ fn shell() -> &'static str {
     FILES.get_file(SHELL).and_then(|file| file.contents_utf8()).unwrap_or_default()
 }
 
-async fn respond(uri: Uri, headers: HeaderMap) -> Response {
+pub async fn respond(uri: Uri, headers: HeaderMap) -> Response {
     let name = uri.path().strip_prefix(FOLDER).unwrap_or_default();
     let (cache, content_type, encoding, body) = match FILES.get_file(name) {
         Some(file) if name != SHELL => {

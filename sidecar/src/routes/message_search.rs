@@ -3,12 +3,9 @@
 use super::context::{Context, HandlerResult, json};
 use super::message_list::MessageList;
 use crate::database::{Param, Statement};
-use crate::error::{CallError, Problem};
+use crate::error::Problem;
 use crate::http::{ids, json_body};
-use crate::state::Shared;
-use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -45,14 +42,6 @@ const NO_MESSAGE: &str = "there is no such message";
 /// Number of messages in the first response of `GET /api/v1/messages/tail`.
 const FIRST_MESSAGES: i32 = 20;
 
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/messages/find", get(find))
-        .route("/api/v1/messages/life", get(life))
-        .route("/api/v1/messages/reveal", post(reveal))
-        .route("/api/v1/messages/tail", get(tail))
-}
-
 /// The result of a message search: the positions of the matches, and extra fields for the response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -64,11 +53,6 @@ struct Found {
 }
 
 impl Found {
-    async fn query(context: &Context, statement: Statement, params: &[Param<'_>]) -> Result<Found, CallError> {
-        let found = context.app.database.query(context.caller.tenant, statement, params).await?;
-        serde_json::from_str(&found).map_err(|_| CallError::Lost)
-    }
-
     /// Responds like `GET /api/v1/messages`, with the found messages and the extra fields in `rest`.
     async fn respond(self, context: &Context, queue: Option<String>) -> HandlerResult {
         let limit = self.offsets.len() as i64;
@@ -92,15 +76,15 @@ pub async fn search(
     let (limit, _) = context.page(200);
     let is_redacted = context.is_redacted()?;
     let params: [Param<'_>; 9] = [&condition, queue, partition, from, to, status, after, &limit, &is_redacted];
-    Found::query(context, SEARCH, &params).await?.respond(context, queue.clone()).await
+    context.read::<Found>(SEARCH, &params).await?.respond(context, queue.clone()).await
 }
 
-async fn find(context: Context) -> HandlerResult {
+pub async fn find(context: Context) -> HandlerResult {
     let id = context.text("id").ok_or_else(|| Problem::bad_request("id is required"))?;
     context.query(FIND, &[&id, &context.text("queue")]).await
 }
 
-async fn life(context: Context) -> HandlerResult {
+pub async fn life(context: Context) -> HandlerResult {
     let missing = || Problem::bad_request("partitionId and offset are required");
     let partition = context.id("partitionId")?.ok_or_else(missing)?;
     let offset = context.number::<i64>("offset")?.ok_or_else(missing)?;
@@ -108,7 +92,7 @@ async fn life(context: Context) -> HandlerResult {
 }
 
 /// Responds with a message's unredacted payload, and records the access in the audit log.
-async fn reveal(context: Context, body: Bytes) -> HandlerResult {
+pub async fn reveal(context: Context, body: Bytes) -> HandlerResult {
     let [partition, offset] = json_body::strict_object(&body, &["partitionId", "offset"])?;
     let partition = json_body::string(partition, "partitionId")?.as_deref().and_then(ids::parse);
     let (Some(partition), Some(offset)) = (partition, offset.and_then(|offset| offset.parse::<i64>().ok())) else {
@@ -121,7 +105,7 @@ async fn reveal(context: Context, body: Bytes) -> HandlerResult {
 
 /// Responds with the messages that were added to a queue since the client's previous request. If there are no new
 /// messages, waits for a commit.
-async fn tail(context: Context) -> HandlerResult {
+pub async fn tail(context: Context) -> HandlerResult {
     let queue = context.text("queue").ok_or_else(|| Problem::bad_request("queue is required"))?;
     let (partition, after) = (context.text("partition"), context.text("after"));
     let wait = Duration::from_secs(context.number("wait")?.unwrap_or(0)).min(MAX_WAIT);
@@ -130,7 +114,7 @@ async fn tail(context: Context) -> HandlerResult {
     // Subscribe to the queue's commits before querying it, so that no new message is missed.
     let mut commits = context.app.pops.commits(context.caller.tenant, &queue);
     loop {
-        let mut found = Found::query(&context, TAIL, &[&queue, &partition, &after, &limit]).await?;
+        let mut found = context.read::<Found>(TAIL, &[&queue, &partition, &after, &limit]).await?;
         let took = found.rest.remove("milliseconds").and_then(|took| took.as_u64()).map(Duration::from_millis);
         // Each query for new messages reads all partitions of the queue. After a slow query, pause nine times as long
         // as it took, to limit the load on PostgreSQL.

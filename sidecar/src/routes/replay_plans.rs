@@ -1,17 +1,14 @@
 //! `/api/v1/dlq/plans…`: replay plans for dead letters.
 
 use super::context::{Context, HandlerResult, json, ok};
-use crate::database::Statement;
-use crate::database::dead_letters::{
-    APPROVE, CANCEL, EFFECT, MAKE_PLAN, PAUSE, PLAN, PLAN_RECORDS, PLANS, RESUME, RUN, WIDEN, unproven,
-};
-use crate::error::{CallError, Problem};
+use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, MAKE_PLAN, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
+use crate::database::{Call, CallKind, Param, Statement};
+use crate::error::Problem;
 use crate::http::{ids, json_body};
 use crate::state::Shared;
-use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use serde_json::{Value, json as value};
 use std::time::Duration;
@@ -19,42 +16,27 @@ use uuid::Uuid;
 
 /// Timeout for the SQL functions named in the queue option `deadLetterEffect`.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// SQLSTATE of a cancelled statement.
-const CANCELLED: &str = "57014";
 /// Maximum number of dead letters in one response of `GET /api/v1/dlq/plans/{id}/records`.
 const MAX_RECORDS: i32 = 500;
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/dlq/plans", get(list).post(create))
-        .route("/api/v1/dlq/plans/{id}", get(one))
-        .route("/api/v1/dlq/plans/{id}/records", get(records))
-        .route("/api/v1/dlq/plans/{id}/approve", post(approve))
-        .route("/api/v1/dlq/plans/{id}/run", step(RUN))
-        .route("/api/v1/dlq/plans/{id}/widen", post(widen))
-        .route("/api/v1/dlq/plans/{id}/pause", step(PAUSE))
-        .route("/api/v1/dlq/plans/{id}/resume", step(RESUME))
-        .route("/api/v1/dlq/plans/{id}/cancel", post(cancel))
-}
 
 fn plan_id(id: &str) -> Result<Uuid, Problem> {
     ids::parse(id).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "there is no such replay plan"))
 }
 
-async fn list(context: Context) -> HandlerResult {
+pub async fn list(context: Context) -> HandlerResult {
     context.query(PLANS, &[&context.text("state"), &context.limit()?.max(0)]).await
 }
 
-async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
+pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
     context.query(PLAN, &[&plan_id(&id)?]).await
 }
 
-async fn records(context: Context, Path(id): Path<String>) -> HandlerResult {
+pub async fn records(context: Context, Path(id): Path<String>) -> HandlerResult {
     let (id, state, after) = (plan_id(&id)?, context.text("state"), context.number::<i32>("after")?);
     context.query(PLAN_RECORDS, &[&id, &state, &after, &context.limit()?.min(MAX_RECORDS)]).await
 }
 
-async fn create(context: Context, body: Bytes) -> HandlerResult {
+pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     const KEYS: [&str; 13] = [
         "reason",
         "remediation",
@@ -72,7 +54,7 @@ async fn create(context: Context, body: Bytes) -> HandlerResult {
     ];
     json_body::strict_object(&body, &KEYS)?;
     let body = json_body::text(&body)?;
-    let mut plan = context.change_many(MAKE_PLAN, &[&body]).await?;
+    let mut plan = context.call(CallKind::Expensive, MAKE_PLAN, &[&body]).await?;
     if plan["planId"].is_null() {
         plan["effect"] = effect(&context, body).await;
     }
@@ -84,19 +66,18 @@ async fn create(context: Context, body: Bytes) -> HandlerResult {
 /// null if none of the replay plan's queues sets `deadLetterEffect`. If a `deadLetterEffect` function fails or times
 /// out, the replay plan's dry run still succeeds and shows the error.
 async fn effect(context: &Context, body: &str) -> Value {
-    let result = context.app.database.call_within(EFFECT_TIMEOUT, context.caller.tenant, EFFECT, &[&body]).await;
+    let params: [Param<'_>; 1] = [&body];
+    let call = Call::new(CallKind::Expensive, context.caller.tenant, EFFECT, &params);
+    let result = context.app.database.call_with(Call { timeout: EFFECT_TIMEOUT, ..call }).await;
     match result.map(|rows| serde_json::from_str::<Value>(&rows).unwrap_or_default()) {
         Ok(rows) if rows.as_array().is_none_or(Vec::is_empty) => Value::Null,
         Ok(rows) => value!({ "rows": rows, "error": null }),
-        Err(CallError::Refused { state, .. }) if state == CANCELLED => {
-            value!({ "rows": [], "error": format!("the function took longer than {} seconds", EFFECT_TIMEOUT.as_secs()) })
-        }
         Err(error) => value!({ "rows": [], "error": error.to_string() }),
     }
 }
 
 /// Creates a route that runs `statement` with the id of a replay plan, for example to pause it.
-fn step(statement: Statement) -> MethodRouter<Shared> {
+pub fn step(statement: Statement) -> MethodRouter<Shared> {
     post(move |context: Context, Path(id): Path<String>, body: Bytes| async move {
         let [] = json_body::strict_optional_object(&body, &[])?;
         HandlerResult::Ok(ok(&context.change(statement, &[&plan_id(&id)?]).await?))
@@ -108,7 +89,7 @@ fn note(body: &Bytes) -> Result<Option<String>, Problem> {
     json_body::string(note, "note")
 }
 
-async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let (id, note) = (plan_id(&id)?, note(&body)?);
     if context.caller.subject.is_none() {
         // Anonymous clients may not approve a replay plan, because the sidecar's login would be recorded as the
@@ -120,16 +101,15 @@ async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> Handl
     Ok(ok(&context.change(APPROVE, &[&id, &note]).await?))
 }
 
-async fn cancel(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn cancel(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     Ok(ok(&context.change(CANCEL, &[&plan_id(&id)?, &note(&body)?]).await?))
 }
 
-async fn widen(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+pub async fn widen(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let [force] = json_body::strict_optional_object(&body, &["force"])?;
     let id = plan_id(&id)?;
     if !json_body::flag(force, "force")? {
-        let status = context.app.database.query(context.caller.tenant, PLAN, &[&id]).await?;
-        let status: Value = serde_json::from_str(&status).unwrap_or_default();
+        let status: Value = context.read(PLAN, &[&id]).await?;
         if let Some(reason) = unproven(&status).filter(|_| status["state"] == "canary_done") {
             let error = format!("{reason}; {{\"force\": true}} continues anyway");
             return Err(Problem::new(StatusCode::CONFLICT, error));

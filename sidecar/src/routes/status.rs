@@ -1,45 +1,34 @@
 //! `/api/v1/status…` and `/api/v1/stats/refresh`: counts of stored messages, and the activity of this sidecar.
 
-use super::activity::{Activity, merge, round};
+use super::activity::{Activity, round};
 use super::context::{Context, HandlerResult, ok};
 use super::counts::{self, sum};
 use super::resources::QUEUE;
 use super::system::buffer_status;
 use crate::database::Statement;
-use crate::error::CallError;
-use crate::json::rows;
+use crate::json::{merge, rows};
 use crate::metrics::Operation;
 use crate::metrics::minutes::Minute;
+use crate::samples::COUNTS;
 use crate::state::Shared;
 use crate::timestamps;
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use axum::routing::{get, post};
 use serde_json::{Value, json};
-
-pub fn routes() -> Router<Shared> {
-    Router::new()
-        .route("/api/v1/status", get(overall))
-        .route("/api/v1/status/queues", get(queues))
-        .route("/api/v1/status/queues/{queue}", get(queue))
-        .route("/api/v1/status/analytics", get(analytics))
-        .route("/api/v1/status/buffers", get(buffers))
-        .route("/api/v1/stats/refresh", post(refresh))
-}
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
-async fn overall(context: Context) -> HandlerResult {
+/// Returns whether a queue has the wanted value for each key. `None` accepts every value.
+fn has_values<const N: usize>(queue: &Value, keys: [&str; N], wanted: &[Option<String>; N]) -> bool {
+    keys.iter().zip(wanted).all(|(key, wanted)| wanted.as_ref().is_none_or(|wanted| queue[*key] == *wanted))
+}
+
+pub async fn overall(context: Context) -> HandlerResult {
     let wanted = ["queue", "namespace", "task"].map(|name| context.text(name));
-    let sample = counts::all(&context).await?;
-    let is_wanted = |queue: &&Value| {
-        let keys = ["name", "namespace", "task"].iter().zip(&wanted);
-        keys.into_iter().all(|(key, wanted)| wanted.is_none() || wanted.as_deref() == queue[*key].as_str())
-    };
+    let sample = context.sample(COUNTS, &[]).await?;
+    let is_wanted = |queue: &&Value| has_values(queue, ["name", "namespace", "task"], &wanted);
     let queues: Vec<&Value> = rows(&sample.result, "queues").iter().filter(is_wanted).collect();
-    let errors = context.app.database.query(context.caller.tenant, ERRORS, &[&wanted[0]]).await?;
-    let errors: Value = serde_json::from_str(&errors).map_err(|_| CallError::Lost)?;
+    let errors: Value = context.read(ERRORS, &[&wanted[0]]).await?;
     let activity = Activity::of(&context);
     let total = &activity.total;
     let throughput: Vec<Value> = activity.series(&context, wanted[0].as_deref()).into_iter().rev().collect();
@@ -85,18 +74,14 @@ async fn overall(context: Context) -> HandlerResult {
     }))))
 }
 
-async fn queues(context: Context) -> HandlerResult {
+pub async fn queues(context: Context) -> HandlerResult {
     let (limit, offset) = context.page(100);
-    let [prefix, namespace, task] = ["prefix", "namespace", "task"].map(|name| context.text(name));
-    let sample = counts::all(&context).await?;
-    let has = |queue: &Value, key: &str, wanted: &Option<String>| {
-        wanted.is_none() || queue[key].as_str() == wanted.as_deref()
-    };
+    let prefix = context.text("prefix").unwrap_or_default();
+    let wanted = ["namespace", "task"].map(|name| context.text(name));
+    let sample = context.sample(COUNTS, &[]).await?;
     let is_wanted = |queue: &&Value| {
         let name = queue["name"].as_str().unwrap_or_default();
-        name.starts_with(prefix.as_deref().unwrap_or_default())
-            && has(queue, "namespace", &namespace)
-            && has(queue, "task", &task)
+        name.starts_with(&prefix) && has_values(queue, ["namespace", "task"], &wanted)
     };
     let mut queues: Vec<&Value> = rows(&sample.result, "queues").iter().filter(is_wanted).collect();
     if context.param("order") == Some("behind") {
@@ -112,13 +97,13 @@ async fn queues(context: Context) -> HandlerResult {
     Ok(ok(&json!({ "queues": page, "pagination": { "limit": limit, "offset": offset, "total": total } })))
 }
 
-async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
+pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, QUEUE, &[Some(queue)]).await?;
     let totals = json!({ "totals": { "messages": page["totals"] } });
     Ok(ok(&merge(page, totals)))
 }
 
-async fn analytics(context: Context) -> Response {
+pub async fn analytics(context: Context) -> Response {
     let activity = Activity::of(&context);
     let point = |minute: &Minute| {
         let messages = minute.tally(context.param("queue")).push_messages;
@@ -129,7 +114,7 @@ async fn analytics(context: Context) -> Response {
     ok(&json!({ "dataPoints": points, "interval": "minute", "from": from, "to": to }))
 }
 
-async fn buffers(State(app): State<Shared>) -> Response {
+pub async fn buffers(State(app): State<Shared>) -> Response {
     let (buffer, database) = tokio::join!(buffer_status(&app), app.database.health());
     ok(&json!({
         "pending": buffer.pending, "failed": buffer.failed_files, "dbHealthy": database.is_connected, "worker": 0,
@@ -138,8 +123,8 @@ async fn buffers(State(app): State<Shared>) -> Response {
 
 /// Returns the current numbers of queues and partitions. Despite its name, this route refreshes nothing, because queen
 /// counts messages on demand.
-async fn refresh(context: Context) -> HandlerResult {
-    let sample = counts::all(&context).await?;
+pub async fn refresh(context: Context) -> HandlerResult {
+    let sample = context.sample(COUNTS, &[]).await?;
     let overview = &sample.result["overview"];
     Ok(ok(&json!({
         "engine": "queen-postgres",
