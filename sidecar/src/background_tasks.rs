@@ -89,7 +89,7 @@ async fn run_due(
         Some(client) => client,
         None => client.insert(app.database.target.connect().await?),
     };
-    // Run no replay plans during push maintenance, because replayed messages cannot go to the push buffer.
+    // Replay no dead letters while pushes are paused for maintenance, because replays cannot be buffered on disk.
     if !app.maintenance.pushes_paused() {
         client.simple_query(&format!("CALL queen.run_replays(1000, {all_tenants})")).await?;
         if *next_maintenance <= Instant::now() {

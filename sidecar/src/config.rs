@@ -69,8 +69,7 @@ pub struct Config {
     /// Longest timeout of waiting pops, in milliseconds. Set the longest timeout below the idle timeout of proxies
     #[arg(long, env = "POP_MAX_TIMEOUT_MS", default_value_t = 86_400_000)]
     pub pop_max_timeout_ms: u64,
-    /// Where a new consumer group starts if its first pop does not say: `new` skips stored messages, other words mean
-    /// `all`
+    /// Default start of a new consumer group: `new` skips the stored messages, `all` or any other value delivers them
     #[arg(long, env = "DEFAULT_SUBSCRIPTION_MODE", default_value = "new")]
     pub default_subscription_mode: String,
     /// Maximum number of concurrent transactions that store pushes

@@ -11,8 +11,8 @@ use std::fmt::Display;
 const NO_MEMORY: &str = "no_room";
 const NO_MEMORY_RETRY_SECONDS: u16 = 1;
 
-/// SQLSTATEs of errors caused by the client: invalid values and unsupported calls. A router raises `0A000` (not
-/// supported) if one call involves several shards.
+/// SQLSTATEs of errors caused by the client: invalid values and unsupported calls. A sharded database raises `0A000`
+/// (not supported) if one call involves several shards.
 const CLIENT_ERRORS: [&str; 10] =
     ["0A000", "22003", "22007", "22008", "22015", "22021", "22023", "22P02", "22P05", "42601"];
 

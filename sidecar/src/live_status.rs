@@ -58,7 +58,7 @@ pub struct Status {
 
 pub struct Now {
     pub status: Arc<Status>,
-    /// The problem that says why and since when `queen.status` has been failing, or `None` if the query works.
+    /// Describes why and since when `queen.status` has been failing, or is `None` if the query works.
     pub failure: Option<Value>,
     /// Time until a client can get a newer result of `queen.status`.
     pub next_in: Duration,

@@ -1,7 +1,7 @@
 //! Lets clients share the result of a query, so that many consoles that refresh the same list cost as much as one.
 //!
-//! Only requests with the header `Cache-Control: max-age=SECONDS` share results. The parameters of a query include
-//! whether payloads are redacted, so a client never gets a result that it may not see.
+//! Only requests with the header `Cache-Control: max-age=SECONDS` share results. Results with and without redacted
+//! payloads are cached separately, so a client never gets a result that it may not see.
 
 use crate::database::{Param, Statement};
 use crate::error::CallError;
@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 
 const MAX_RESULTS: usize = 100;
 const MAX_RESULT_BYTES: usize = 256 << 10;
-/// Time after which a result is no longer shared, even if a client would accept it.
+/// Maximum age of a cached query result, even if a client would accept an older one.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// A query's tenant, statement and parameters.
@@ -25,7 +25,7 @@ pub struct RecentResults(Mutex<HashMap<Key, Arc<RecentResult>>>);
 
 struct RecentResult {
     began: Instant,
-    /// Set when the query ends. The value is `None` if the query failed, found no row, or returned too many bytes.
+    /// The result of the finished query, or `None` if it failed, found no row, or returned too many bytes.
     text: OnceCell<Option<String>>,
 }
 
@@ -52,7 +52,7 @@ impl RecentResults {
         }
     }
 
-    /// Returns the entry of a query, or a new one if it is older than `max_age`. Removes the oldest entry if necessary.
+    /// Returns a query's cache entry, or a new one if it is older than `max_age`. A full cache drops its oldest entry.
     fn entry(&self, key: Key, max_age: Duration) -> Arc<RecentResult> {
         let mut all = self.0.lock();
         all.retain(|_, recent| recent.began.elapsed() < MAX_AGE);

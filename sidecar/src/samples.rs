@@ -32,14 +32,14 @@ pub const RECENT_HISTORY: Statement =
 /// `MAX_PARTITIONS`, and `lagging.sql` hard-codes `MAX_PARTITIONS + 1`.
 pub const MAX_PARTITIONS: usize = 1000;
 
-/// Timeout of statistics queries. It is long, because all clients share their results.
+/// Timeout of statistics queries. A statistics query may run long, because its result serves all clients.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const REUSE_FACTOR: u32 = 10;
 /// Minimum time to cache the result of [`RECENT_HISTORY`], which changes only once a minute.
 const HISTORY_REUSE_TIME: Duration = Duration::from_secs(20);
-/// Maximum age of a cached query result, as a multiple of its `reuse_time`. Clients may get a stale query result while
-/// it is being refreshed.
+/// Maximum age of a cached query result, as a multiple of its refresh interval. Clients may get a stale query result
+/// while it is being refreshed.
 const MAX_AGE_FACTOR: u32 = 3;
 
 /// A cache with the newest result of each query.

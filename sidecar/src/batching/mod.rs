@@ -7,8 +7,8 @@
 //! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A locked partition
 //!   does not block later requests for other partitions. Partitions are compared by their hashes, called conflict keys.
 //! - A second concurrent database call starts only if the first is slow ([`SLOW_CALL`]), or if at least
-//!   [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting. On a router, batches of any size run concurrently.
-//! - On a router, each batch goes to a single shard, because one shard could commit while another fails.
+//!   [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting. Calls to a sharded database skip this check.
+//! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
 //! - If PostgreSQL refuses a batch of requests, each request is retried alone, so that only the invalid one fails. A
 //!   batch of requests is not retried if PostgreSQL may have committed it.
 
@@ -58,8 +58,8 @@ pub struct Request {
     /// Hashes of the partitions that the request changes. Requests for the same partition never run in concurrent
     /// database calls.
     conflict_keys: Vec<u64>,
-    /// Requests with the same shard key belong to the same shard of a router. The shard key is `None` if the request
-    /// may involve several shards.
+    /// If the database is sharded, requests with the same `shard_key` go to the same shard. The shard key is `None` if
+    /// the request may involve several shards.
     shard_key: Option<u64>,
     items: usize,
     /// The messages or acknowledgments of the request as JSON values, separated by commas.
@@ -84,8 +84,8 @@ pub struct Batcher<K: Kind> {
 }
 
 impl<K: Kind> Batcher<K> {
-    /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. Up to
-    /// `max_slow_calls` slow database calls do not count towards `max_calls`.
+    /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. While
+    /// database calls are slow, up to `max_slow_calls` extra ones may run.
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
@@ -169,14 +169,14 @@ impl<K: Kind> Dispatcher<K> {
         let slow = self.calls.values().filter(|call| call.slow_from <= Instant::now()).count();
         let calls = self.calls.len() - slow.min(self.max_slow_calls);
         let is_router = self.database.may_be_router();
-        // On a router, send even small batches concurrently, so that one shard does not delay the others.
+        // With a sharded database, send even small batches concurrently, so that one shard does not delay the others.
         if calls >= self.max_calls || (calls > 0 && self.waiting_items < MIN_ITEMS_OF_SECOND_CALL && !is_router) {
             return None;
         }
         let mut batch: Vec<WaitingRequest<K>> = Vec::new();
         let (mut items, mut bytes, mut position) = (0, 0, 0);
-        // Hashes of the partitions that have a blocked request. A request must not overtake a blocked request for the
-        // same partition.
+        // Hashes of the partitions with a request that must wait for a later batch. Newer requests for the same
+        // partition must wait too, to stay in order.
         let mut blocked: HashSet<u64> = HashSet::new();
         while let Some(WaitingRequest { request, reply }) = self.waiting.get(position) {
             if reply.is_closed() {
@@ -257,7 +257,7 @@ fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option
     values.all(|value| value == first).then(|| hash(first))
 }
 
-/// Returns the conflict keys of a request: the hashes of its partitions, without duplicates.
+/// Returns the hashes of a request's partitions, without duplicates.
 fn conflict_keys(partitions: impl Iterator<Item = impl Hash>) -> Vec<u64> {
     let mut keys: Vec<u64> = partitions.map(hash).collect();
     // Remove duplicates by sorting, which is fast even for a request with 100,000 partitions.

@@ -2,16 +2,16 @@
 
 use crate::database::Statement;
 
-/// Lists dead letters. The parameters are the filters of `dlq_list`, `after`, the limit, whether to redact payloads,
-/// and `payload_chars`. Returns a JSON object with the keys `total`, `records` and `next`.
+/// Lists dead letters. The statement takes the filters of `dlq_list`, the page cursor and size, whether to redact
+/// payloads, and their maximum length. Returns a JSON object with the keys `total`, `records` and `next`.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
 /// Like [`LIST`], but lists only dead letters whose payload matches a JSON path.
 pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
-/// Lists the failures that dead letters have in common. The parameters are those of [`LIST`] without the last two.
+/// Groups dead letters by their error. Takes the same filters, page cursor and page size as [`LIST`].
 pub const FAILURES: Statement = include_str!("../../sql/dlq_failures.sql");
 /// Returns one dead letter with its history.
 pub const RECORD: Statement = include_str!("../../sql/dlq_record.sql");
-/// The value of `payload_chars`, the last parameter of [`LIST`] and [`RECORD`], that does not shorten payloads.
+/// Pass this as the last parameter of [`LIST`] or [`RECORD`] to get payloads in full length.
 pub const WHOLE_PAYLOAD: Option<i32> = None;
 pub const STATS: Statement = include_str!("../../sql/dlq_stats.sql");
 pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
@@ -44,7 +44,7 @@ pub const EFFECT: Statement = "SELECT coalesce(json_agg(e), '[]')::text \
           FROM json_to_record($1::json) AS r(ids uuid[], filter jsonb) CROSS JOIN queen.dlq_effect(r.ids, r.filter) e";
 pub const APPROVE: Statement = "SELECT queen.dlq_approve($1, $2)::text";
 pub const RUN: Statement = "SELECT queen.dlq_run($1)::text";
-/// Continues a replay plan after its canary.
+/// Continues a replay plan that has stopped after its trial messages (the canary).
 pub const WIDEN: Statement = "SELECT queen.dlq_widen($1)::text";
 pub const PAUSE: Statement = "SELECT queen.dlq_pause_plan($1)::text";
 pub const RESUME: Statement = "SELECT queen.dlq_resume_plan($1)::text";
@@ -63,7 +63,7 @@ pub const HAS_QUEUE: Statement = "SELECT EXISTS (SELECT FROM queen.queues WHERE 
 /// /api/v1/dlq/{id}/repair`.
 pub const REPAIR: Statement = "SELECT queen.dlq_repair($1, r -> 'payload', r ->> 'reason', r ->> 'queue', r ->> 'partition')::text \
           FROM (SELECT $2::json) AS body(r)";
-/// Attaches an operator's note to the dead letters with a given fingerprint. The parameter is the JSON body of
+/// Attaches an operator's note to all dead letters with the same error fingerprint. The parameter is the JSON body of
 /// `POST /api/v1/dlq/notes`.
 pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.fingerprint, n.note)::text \
           FROM json_to_record($1::json) AS n(queue text, \"group\" text, fingerprint text, note text)";
@@ -72,7 +72,7 @@ pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.finge
 pub const DISCARD: Statement = "SELECT queen.dlq_discard(r.ids, r.cause, r.note, r.filter, coalesce(r.\"dryRun\", false))::text \
           FROM json_to_record($1::json) AS r(ids uuid[], cause text, note text, filter jsonb, \"dryRun\" boolean)";
 
-/// Returns a warning if canary messages of a replay plan have failed again or are still pending.
+/// Returns a warning if the messages that a plan has replayed as a trial have failed again or are still pending.
 pub fn unproven(status: &serde_json::Value) -> Option<String> {
     let of = |key: &str| status["canary"][key].as_u64().unwrap_or(0);
     let parts = [(of("failedAgain"), "failed again"), (of("stillPending"), "still pending")];

@@ -18,7 +18,7 @@ impl From<tokio_postgres::Error> for CallError {
         match error.as_db_error() {
             // These SQLSTATEs mean that PostgreSQL has ended the session, for example because it is shutting down.
             Some(db) if matches!(db.code().code(), "57P01" | "57P02" | "57P03") => CallError::Lost,
-            // A router raises these SQLSTATEs if it cannot reach a shard, or loses the connection to it.
+            // A sharded database raises these SQLSTATEs if it cannot reach a shard, or loses the connection to it.
             Some(db) if db.code().code() == "08001" => CallError::NoConnection,
             Some(db) if db.code().code() == "08006" => CallError::Lost,
             Some(db) => CallError::Refused { state: db.code().code().to_owned(), message: message(db) },
@@ -40,8 +40,8 @@ fn message(error: &DbError) -> String {
     }
 }
 
-/// Adds the time limit to the error of a statement that the sidecar has cancelled after `limit`. The SQLSTATE alone does
-/// not tell the cause, because `statement_timeout` and `pg_cancel_backend` raise it too.
+/// Adds the time limit to the error of a statement that the sidecar has cancelled after `limit`. SQLSTATE 57014 alone
+/// does not reveal the cause, because `statement_timeout` and `pg_cancel_backend` raise it too.
 pub fn timed_out(mut error: CallError, limit: Duration) -> CallError {
     if let CallError::Refused { state, message } = &mut error
         && state == "57014"

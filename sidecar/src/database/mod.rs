@@ -45,8 +45,8 @@ const MAX_UNRESERVED_BYTES: usize = 1 << 20;
 /// memory.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
-/// Sets the transaction's tenant and actor. Turns off PostgreSQL's JIT compilation, because it costs more than it
-/// saves. Makes all partitions of new queues ordered, because clients of the Queen MQ API expect messages in order.
+/// Sets the transaction's tenant, and the caller's name for the audit log. Turns off JIT compilation, which costs more
+/// than it saves. Makes new queues deliver each partition in order, as clients of the Queen MQ API expect.
 const SETTINGS: Statement = "SELECT set_config('jit', 'off', true), \
           set_config('queen.default_parallel', 'none', true), \
           CASE WHEN $1 <> '' THEN set_config('queen.tenant', $1, true) END, \
@@ -83,11 +83,11 @@ pub struct Call<'a> {
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum CallKind {
-    /// A call such as a push or a pop. For the default tenant, it saves `BEGIN`, [`SETTINGS`] and `COMMIT`.
+    /// Frequent calls, such as pushes and pops, skip `BEGIN`, [`SETTINGS`] and `COMMIT` for the default tenant.
     Frequent,
     Ordinary,
-    /// A call that reads many rows. Such calls may use only half of the connection pool. PostgreSQL plans them each
-    /// time, because a cached query plan can become very slow as tables grow.
+    /// Calls that read many rows may use only half of the connection pool. PostgreSQL plans an expensive statement
+    /// each time, because a cached query plan can become very slow as tables grow.
     Expensive,
 }
 
@@ -127,7 +127,7 @@ impl Database {
         self.call_with(Call::new(CallKind::Frequent, tenant, statement, params)).await
     }
 
-    /// Like [`Database::call`], but lets the caller choose the kind of call, the actor and the timeout.
+    /// Like [`Database::call`], but with a custom [`CallKind`], timeout and name for the audit log.
     pub async fn call_with(&self, call: Call<'_>) -> Result<String, CallError> {
         let Some(row) = self.run(call).await? else { return Ok(String::new()) };
         Ok(row.try_get::<_, Option<String>>(0)?.unwrap_or_default())
@@ -315,7 +315,7 @@ impl Database {
         health
     }
 
-    /// Returns true if the database is a router, or if no health check has determined this yet.
+    /// Returns true if the database forwards calls to shards, or if no health check has determined this yet.
     pub fn may_be_router(&self) -> bool {
         self.may_be_router.load(Relaxed)
     }

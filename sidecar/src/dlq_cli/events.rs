@@ -26,7 +26,7 @@ pub struct Events {
     /// Show only events of this dead letter
     #[arg(long = "id", value_parser = id)]
     record: Option<Uuid>,
-    /// Also show the events of each dead letter that belongs to a replay plan or was discarded with a filter
+    /// For replay plans and discards by filter, also show the events of the individual dead letters
     #[arg(long)]
     records: bool,
     /// Show all events with a higher number than this, the oldest first

@@ -68,14 +68,14 @@ Examples:
   queen dlq plan --status PLAN                 shows the reason, the records and the rate
   queen dlq approve PLAN --note 'checked the sample'")]
     Approve(plan_steps::Decision),
-    /// Start a plan, and wait until it stops after its canary
+    /// Start a replay plan, and wait until it stops after its trial messages (the canary)
     #[command(after_help = "\
 Examples:
   queen dlq run PLAN               replays the canary, shows the progress, and stops
   queen dlq run PLAN --detach      starts the plan, and leaves the work to queen serve or the background worker
 If the plan runs already, the command shows its progress. Ctrl-C does not stop the plan; queen dlq pause PLAN does.")]
     Run(plan_steps::Start),
-    /// Continue a plan after its canary
+    /// Continue a replay plan that has stopped after its trial messages (the canary)
     #[command(after_help = "\
 Examples:
   queen dlq plan --status PLAN     shows whether the messages of the canary are settled

@@ -57,7 +57,7 @@ pub struct Plan {
     /// Replay this many messages first, then stop and wait
     #[arg(long, default_value_t = 10)]
     canary: i32,
-    /// Continue automatically when all messages of the canary are settled and none has failed again
+    /// Continue automatically once consumers have finished the trial messages (--canary) and none has failed again
     #[arg(long)]
     auto_widen: bool,
     /// After this time, the plan cannot be approved, started or continued
@@ -66,8 +66,8 @@ pub struct Plan {
     /// Fail if more dead letters than this are selected
     #[arg(long, default_value_t = 100_000)]
     max_records: i32,
-    /// File with a corrected payload, which `queen dlq repair` may send after another person has approved the plan. The
-    /// plan must have exactly one --id. The file name - means standard input
+    /// File with a corrected payload, which `queen dlq repair` may send after another person has approved the plan.
+    /// Requires exactly one --id. The file name - means standard input
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     repair_file: Option<PathBuf>,

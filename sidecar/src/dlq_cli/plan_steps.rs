@@ -59,7 +59,7 @@ impl Start {
 pub struct Widen {
     #[command(flatten)]
     start: Start,
-    /// Continue although messages of the canary have failed again or are pending
+    /// Continue although the plan's trial messages (the canary) have failed again or are pending
     #[arg(long)]
     force: bool,
 }
@@ -163,7 +163,7 @@ pub fn summary(status: &Value) -> String {
     lines.join("\n").replace("; \n", "\n")
 }
 
-/// If canary messages are waiting for paused consumer groups, returns the commands to resume those groups.
+/// If a plan's trial messages are waiting for paused consumer groups, returns the commands to resume those groups.
 pub fn paused_groups(status: &Value) -> Option<String> {
     let resume = |group: &Value| {
         format!("queen dlq resume-group {} {}", quoted(&group["queue"]), quoted(&group["consumerGroup"]))
@@ -173,7 +173,7 @@ pub fn paused_groups(status: &Value) -> Option<String> {
     is_waiting.then(|| format!("the group is paused: {}", commands.join("; ")))
 }
 
-/// Tells the operator which command to run after a replay plan's canary, and why.
+/// Tells the operator which command to run once a plan has replayed its trial messages, and why.
 fn step_after_canary(status: &Value) -> String {
     let plan = text(&status["planId"]);
     let Some(reason) = unproven(status) else { return format!("continue: queen dlq widen {plan}") };

@@ -141,8 +141,8 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
     }
 }
 
-/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. In the array `operations`, the nested `items`
-/// count as elements too. Ignores values that are not arrays, because the parser later reports a better error for them.
+/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. The `items` inside a transaction's `operations`
+/// count too. Ignores values that are not arrays, because the parser later reports a better error for them.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
     // A short JSON text cannot have too many elements, because each takes at least two bytes with its comma.
     if list.len() <= 2 * MAX_ELEMENTS {

@@ -51,8 +51,8 @@ async fn listen_once(pops: &Pops, pause: &mut Duration) -> Result<(), tokio_post
     let client = pops.database.target.connect().await?;
     let mut position: Option<String> = None;
     loop {
-        // Stop listening for commits while no pop is waiting. `queen.wait_changes` misses no commit, because it resumes
-        // from `position`.
+        // Stop listening for commits while no pop is waiting. No commit is missed, because each call of
+        // `queen.wait_changes` continues where the previous one ended.
         while pops.queues.is_empty() {
             pops.entered.notified().await;
         }

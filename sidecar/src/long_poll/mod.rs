@@ -39,7 +39,7 @@ const ANSWER_GRACE: Duration = Duration::from_secs(2);
 const RETRY_AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Initial and maximum backoff of a long poll while another transaction locks the partition with its messages.
 const RETRY_AFTER_DUE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// A pop that reaches PostgreSQL within this time does not backdate the start of a new consumer group.
+/// If the first pop of a new consumer group is delayed this long, the group also gets the messages pushed meanwhile.
 const PROMPT: Duration = Duration::from_millis(50);
 /// Amounts of memory that a pop tries to reserve for its response, largest first.
 const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
@@ -84,8 +84,7 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// If the sidecar delays the first pop of a new group this long, the group also gets the messages pushed during the
-    /// delay.
+    /// Minimum wait after which a consumer group that this pop creates also gets the messages pushed during the wait.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }
@@ -256,7 +255,7 @@ impl Pops {
             let waited = Some(attempt.began.elapsed()).filter(|waited| *waited >= attempt.min_counted_wait);
             let result = request.pop(database, bytes, waited).await;
             if matches!(&result, Err(CallError::Refused { state, .. }) if state == RESPONSE_TOO_LONG) {
-                // Release both permits while waiting for more memory, so that pops with smaller responses can run.
+                // While waiting for more memory, free the database slot and the reserved memory for smaller pops.
                 drop((call, permit));
                 reserved = Some(budget.reserve(4 * bytes, attempt.memory_deadline).await?);
                 continue;

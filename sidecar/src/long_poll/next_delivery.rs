@@ -19,7 +19,7 @@ const MAX_QUEUES_PER_CALL: usize = 2000;
 
 const NEXT_DELIVERIES: Statement = "SELECT queen.due_json($1)";
 
-/// Selects the long polls whose wake-up time [`update`] fetches from PostgreSQL.
+/// Selects the long polls for which [`update`] asks PostgreSQL when their next message is due.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Which {
     All,

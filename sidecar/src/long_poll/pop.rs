@@ -15,8 +15,8 @@ use uuid::Uuid;
 /// SQLSTATE of the error with which PostgreSQL refuses a pop whose response would be too long.
 pub const RESPONSE_TOO_LONG: &str = "22012";
 
-/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. If the pop creates
-/// its consumer group, the group's start is backdated by the `$13` seconds that the client has waited.
+/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. A consumer group
+/// that the pop creates also gets the messages pushed in the `$13` seconds that the client has waited.
 macro_rules! pop_sql {
     ($function_and_target:literal) => {
         concat!(
@@ -34,7 +34,7 @@ const POP_MATCHING: Statement = pop_sql!("queen.pop_matching_json(namespace => $
 
 /// Memory per message of a pop response, in bytes, excluding the payload and the queue, partition and group names.
 const MESSAGE_OVERHEAD: usize = 640;
-/// Bytes of metadata per message that a pop's SQL function returns on top of its `max_bytes` limit.
+/// Bytes of metadata that PostgreSQL returns with each popped message, not counted in the pop's `max_bytes` limit.
 const RESULT_OVERHEAD: usize = 200;
 /// Estimated length of a queue or partition name, in bytes, if the pop request does not give the name.
 const UNKNOWN_NAME_BYTES: usize = 256;
@@ -97,12 +97,12 @@ pub struct Popped {
     pub body: Option<String>,
     pub messages: usize,
     pub lease: Option<Uuid>,
-    /// The queue of the first popped message, for statistics. `queue` is set only if the pop request names no queue.
+    /// The queue of the first popped message, for statistics, or `None` if the request itself names the queue.
     pub queue: Option<String>,
     pub lag: Option<Duration>,
     /// The memory that is reserved for the body, or `None` if the body is small.
     pub memory: Option<MemoryPermit>,
-    /// Whether the group uses conflation, or `None` if PostgreSQL was not called.
+    /// Whether the group gets only the newest message of each partition, or `None` if PostgreSQL was not called.
     pub conflation: Option<bool>,
     /// True if the pop's consumer group does not exist yet. A group can be missing because the requested partition does
     /// not exist, or because the group's creation is not committed yet.
@@ -137,7 +137,7 @@ struct Batch<'a> {
 #[serde(rename_all = "camelCase")]
 struct Segment<'a> {
     created_at: &'a str,
-    /// Offset of the first of the consecutive `messages`.
+    /// Offset of `messages[0]` in its partition; the other messages follow without gaps.
     offset: i64,
     #[serde(borrow)]
     messages: Vec<Message<'a>>,
@@ -157,9 +157,9 @@ struct Message<'a> {
 }
 
 impl PopRequest {
-    /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates its consumer group, the
-    /// group's start is backdated by `waited`. Returns [`RESPONSE_TOO_LONG`], and claims no message, if a single
-    /// message is too long.
+    /// Runs the pop, and returns a response that fits into `memory` bytes. A consumer group that the pop creates also
+    /// gets the messages pushed while the client `waited`. Returns [`RESPONSE_TOO_LONG`], and claims no message, if a
+    /// single message is too long.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
         let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());
@@ -224,8 +224,8 @@ impl PopRequest {
         }
     }
 
-    /// Returns the response of a pop that has found no messages. `conflation` is `None` if it is unknown whether the
-    /// group uses conflation.
+    /// Returns the response of a pop that has found no messages. `conflation` says whether the group gets only the
+    /// newest message of each partition, if that is known.
     pub fn nothing(&self, conflation: Option<bool>) -> Popped {
         let conflates = conflation.or(self.conflation).unwrap_or(false);
         let conflation_conflict = self.conflation.is_some_and(|requested| requested != conflates);

@@ -19,8 +19,8 @@ pub struct Key {
 
 pub struct WaitQueue {
     pub key: Key,
-    /// A waiting pop must hold this lock to call PostgreSQL. The mutex stores the commit counter [`Signal::changes`] as
-    /// of the last empty pop.
+    /// A waiting pop must hold this lock to call PostgreSQL. The mutex stores how many commits ([`Signal::changes`])
+    /// had been seen when a pop last found no messages.
     pub first: tokio::sync::Mutex<Option<u64>>,
     /// Tells the first waiting pop when to call PostgreSQL again.
     pub signal: watch::Sender<Signal>,
@@ -32,9 +32,9 @@ pub struct Signal {
     pub changes: u64,
     /// Time at which messages may become available without a commit, for example because a lease expires.
     pub next_delivery: Option<Instant>,
-    /// Whether `next_delivery` has been fetched from PostgreSQL since the last empty pop.
+    /// Whether the sidecar has learnt from PostgreSQL, since the last empty pop, when the next message is due.
     pub is_next_delivery_known: bool,
-    /// Whether the consumer group uses conflation, or `None` if this is still unknown.
+    /// Whether the consumer group gets only the newest message of each partition, or `None` if this is still unknown.
     pub conflation: Option<bool>,
 }
 

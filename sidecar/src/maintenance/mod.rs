@@ -148,8 +148,7 @@ impl Maintenance {
     /// Returns the state of the push buffer, and may block on disk I/O.
     pub fn status(&self) -> BufferStatus {
         let refused = self.buffer.refused_files();
-        // Copy `pending` out of its watch channel, because holding the channel's lock during `is_healthy` could
-        // deadlock.
+        // Copy the message count, because holding its watch channel's lock during `is_healthy` could deadlock.
         let pending = *self.pending.borrow();
         BufferStatus {
             pending,

@@ -62,7 +62,7 @@ impl Minutes {
         change(minutes.entry(number).or_default());
     }
 
-    /// Returns the statistics of these minutes, including minutes without activity. If `tenant` is `None`, adds up the
+    /// Returns the statistics of each minute in a range, even without activity. If `tenant` is `None`, adds up the
     /// activity of all tenants.
     pub fn get(&self, tenant: Option<Tenant>, numbers: RangeInclusive<u64>) -> Vec<Minute> {
         let stored = self.0.lock();

@@ -29,7 +29,7 @@ pub struct Context {
     pub app: Shared,
     pub caller: Caller,
     pub params: Params,
-    /// The age up to which the client accepts the query result of another client, or `None` if it needs a new result.
+    /// Maximum age of a cached query result that the client accepts, or `None` if it needs a fresh result.
     max_age: Option<Duration>,
 }
 
@@ -116,19 +116,19 @@ impl Context {
         Ok(json(StatusCode::OK, found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))?))
     }
 
-    /// Calls an SQL function that changes something, and returns its JSON. The audit log names the caller as the actor.
+    /// Calls an SQL function that changes something, and returns its JSON. The audit log records the caller's name.
     pub async fn change(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         self.call(CallKind::Ordinary, statement, params).await
     }
 
-    /// Like [`Context::change`], but for any kind of call. Returns null if the SQL function returns nothing.
+    /// Like [`Context::change`], but with a custom [`CallKind`]. Returns null if the SQL function returns nothing.
     pub async fn call(&self, kind: CallKind, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         let call = Call::new(kind, self.caller.tenant, statement, params);
         let result = self.app.database.call_with(Call { actor: self.caller.subject.as_deref(), ..call }).await?;
         if result.is_empty() { Ok(Value::Null) } else { serde_json::from_str(&result).map_err(|_| CallError::Lost) }
     }
 
-    /// Runs a query, and parses its JSON. Never uses the result of another client.
+    /// Runs a query, and parses its JSON. Never returns a cached result.
     pub async fn read<T: DeserializeOwned>(&self, statement: Statement, params: &[Param<'_>]) -> Result<T, CallError> {
         let result = self.app.database.query(self.caller.tenant, statement, params).await?;
         serde_json::from_str(&result).map_err(|_| CallError::Lost)

@@ -20,8 +20,8 @@ fn record_id(id: &str) -> Result<Uuid, Problem> {
     ids::parse(id).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, NO_RECORD))
 }
 
-/// Returns the query parameters that filter and paginate dead letters. `group` says which query parameter contains the
-/// consumer group.
+/// Returns the query parameters that filter and paginate dead letters. `group` is the name of the query parameter that
+/// filters by consumer group.
 fn filter(context: &Context, group: &str) -> [Option<String>; 9] {
     // Do not treat an empty parameter `code` as missing, because it selects dead letters without an error code.
     let code = context.params.get("code").map(|code| code.replace('\0', "\u{fffd}"));

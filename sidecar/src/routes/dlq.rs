@@ -62,7 +62,7 @@ fn destination(body: &Bytes) -> Result<[Option<String>; 2], String> {
     Ok([queue, partition])
 }
 
-/// Returns 503 during push maintenance, because replayed messages cannot go to the push buffer.
+/// Returns 503 while pushes are paused for maintenance, because replayed messages cannot be buffered on disk.
 pub fn check_maintenance(app: &Shared) -> Result<(), Problem> {
     if !app.maintenance.pushes_paused() {
         return Ok(());

@@ -53,7 +53,7 @@ struct Found {
 }
 
 impl Found {
-    /// Responds like `GET /api/v1/messages`, with the found messages and the extra fields in `rest`.
+    /// Responds with the found messages in the format of `GET /api/v1/messages`, plus the search's extra fields.
     async fn respond(self, context: &Context, queue: Option<String>) -> HandlerResult {
         let limit = self.offsets.len() as i64;
         let (partitions, offsets) = (Some(self.partition_ids), Some(self.offsets));

@@ -1,4 +1,4 @@
-//! The table of all HTTP routes. Their handlers are in one file for each resource.
+//! The table of all HTTP routes. The handlers of each API resource have their own file.
 
 mod ack;
 mod activity;

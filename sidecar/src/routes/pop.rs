@@ -79,7 +79,7 @@ fn paused(conflation: Option<bool>) -> Response {
     }
 }
 
-/// Returns the target of a pop. `path` has the names in the request's path: none, a queue, or a queue and a partition.
+/// Returns the queues or the partition to pop from. `path` is `[]`, `[queue]` or `[queue, partition]`.
 fn target(context: &Context, path: Vec<String>) -> Result<Target, Problem> {
     let mut path = path.into_iter();
     let Some(queue) = path.next() else {
@@ -108,7 +108,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
     }
     let batch = context.number("batch")?.unwrap_or(DEFAULT_BATCH).clamp(1, MAX_BATCH);
     let partitions = match context.number::<i32>("partitions")? {
-        // A partition count below 1 asks for as many partitions as allowed.
+        // If the query parameter `partitions` is below 1, pop from as many partitions as allowed.
         Some(n) if n < 1 => MAX_PARTITIONS,
         Some(n) => n.min(MAX_PARTITIONS),
         None if conflation == Some(true) => batch.clamp(1, 64),

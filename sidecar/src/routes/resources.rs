@@ -44,7 +44,7 @@ pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult
     Ok(ok(&merge(page, queue)))
 }
 
-/// Responds with the number of messages that a consumer group has not settled.
+/// Responds with the number of messages that a consumer group still has to process.
 pub async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, DEPTH, &[Some(queue), context.text("group")]).await?;
     // Write the totals before the partitions, because client scripts take the first `pending` in the response as the

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
-/// Returns whether a queue has the wanted value for each key. `None` accepts every value.
+/// Returns whether the fields `keys` of a queue's JSON have the `wanted` values. `None` accepts every value.
 fn has_values<const N: usize>(queue: &Value, keys: [&str; N], wanted: &[Option<String>; N]) -> bool {
     keys.iter().zip(wanted).all(|(key, wanted)| wanted.as_ref().is_none_or(|wanted| queue[*key] == *wanted))
 }
