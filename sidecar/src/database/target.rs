@@ -33,6 +33,12 @@ impl Target {
         if config.get_application_name().is_none() {
             config.application_name(application_name);
         }
+        // TLS needs a host name, so use the IP addresses as names if the connection string has only `hostaddr`.
+        if config.get_hosts().is_empty() {
+            for address in config.get_hostaddrs().to_vec() {
+                config.host(address.to_string());
+            }
+        }
         let hosts = config.get_hosts().len().max(1);
         if hosts > 1 && config.get_target_session_attrs() == TargetSessionAttrs::Any {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
