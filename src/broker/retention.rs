@@ -5,7 +5,7 @@
 //! pushes to a dropped partition, the push creates a partition with the same name and a new id.
 
 use crate::broker::find_message;
-use crate::broker::progress::{ReceivedMessages, start_of};
+use crate::broker::progress::{MAY_ROLL_BACK, ReceivedMessages, start_of};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -16,7 +16,7 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
 use crate::tables::subscription::{self, Subscription};
-use crate::tables::{cursor, segment, transaction_id};
+use crate::tables::{cursor, delivery, segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::transaction_hash;
 use std::cell::LazyCell;
@@ -63,7 +63,7 @@ pub fn apply(
             Some(_) => passed_by_all(tables, queue, &groups, &partition)?,
             None => None,
         };
-        let first_in_use = LazyCell::new(|| first_in_use(tables, queue, &groups, &partition));
+        let first_in_use = LazyCell::new(|| first_in_use(tables, queue, &groups, &partition, age?));
         let is_expired = |head: &Head| {
             let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
             is_older(evict)
@@ -110,17 +110,22 @@ fn passed_by_all(
     Ok(lowest)
 }
 
-/// Returns the offset of a parallel partition's first message that is leased, or waits for a retry. Returns `None` if
-/// there is no such message.
-fn first_in_use(tables: &Tables, queue: &Queue, groups: &[Subscription], partition: &Partition) -> Option<i64> {
-    groups
-        .iter()
-        .filter(|group| is_parallel(queue, partition, group))
-        .filter_map(|group| ReceivedMessages::read(tables, group.gid, partition.pid))
-        .flat_map(|received| received.unsettled)
-        .filter(|delivery| delivery.due_at > clock::now())
-        .map(|delivery| delivery.first)
-        .min()
+/// Returns the offset of a parallel partition's first message whose lease or retry pause ends after the time `since`.
+/// Returns `None` if there is no such message.
+fn first_in_use(
+    tables: &Tables,
+    queue: &Queue,
+    groups: &[Subscription],
+    partition: &Partition,
+    since: i64,
+) -> Option<i64> {
+    let first_of_group = |group: &Subscription| {
+        let popped = ReceivedMessages::of_cursor(tables, group.gid, partition.pid)?.unsettled;
+        let uncommitted =
+            popped.iter().filter(|messages| messages.due_at == MAY_ROLL_BACK).map(|messages| messages.first);
+        uncommitted.chain(delivery::first_due_after(tables, group.gid, partition.pid, since)).min()
+    };
+    groups.iter().filter(|group| is_parallel(queue, partition, group)).filter_map(first_of_group).min()
 }
 
 /// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer

@@ -134,6 +134,14 @@ pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
     std::iter::from_fn(|| read(&mut scan)).find(|one| !(one.is_own && one.lease.is_some())).map(|one| one.due_at)
 }
 
+/// Returns the lowest offset among a group's messages whose lease or retry pause ends after `time`.
+pub fn first_due_after(tables: &Tables, gid: i64, pid: i64, time: i64) -> Option<i64> {
+    let table = tables.delivery().borrow();
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::Greater, Value::Time(time))];
+    let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
+    std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
+}
+
 fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
     // A scan without a snapshot could miss some of the rows that another transaction replaces to renew their lease.

@@ -248,11 +248,11 @@ async fn retention_by_age_stops_at_a_message_that_is_leased_or_waits_for_a_retry
     for id in ["b", "c", "d"] {
         db.push("q", id).await;
     }
-    db.configure("q", r#"{"retentionSeconds": 5}"#).await;
+    db.configure("q", r#"{"retentionSeconds": 600}"#).await;
     let batch = db.pop(&format!("{POP}, batch => 3")).await;
     db.ack(&batch, "a", "completed").await;
     db.run(&format!("SELECT queen.nack('{}', 'c', delay => '1 hour')", batch.lease)).await;
-    db.age("q", 10).await;
+    db.age("q", 1000).await;
     let kept = async || {
         db.run("SELECT queen.maintain()").await;
         db.stored_ids("q").await
@@ -260,6 +260,11 @@ async fn retention_by_age_stops_at_a_message_that_is_leased_or_waits_for_a_retry
     assert_eq!(kept().await, "b c d");
     db.ack(&batch, "b", "completed").await;
     assert_eq!(kept().await, "c d");
+    db.run("UPDATE queen.delivery SET due_at = now() - interval '1 minute'").await;
+    assert_eq!(kept().await, "c d", "the consumers need time to pop the retry");
+    db.run("BEGIN; UPDATE queen.delivery SET due_at = now() - interval '11 minutes'").await;
+    assert_eq!(kept().await, "", "the group has no consumers any more");
+    db.run("ROLLBACK").await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 5}"#).await;
     assert_eq!(kept().await, "");
 }
