@@ -207,8 +207,12 @@ pub fn held(tables: &Tables, tenant: u128, lease: u128, gid: i64, pid: i64) -> R
     if is_parallel(&queue, &partition, &group) && parallel_cursor::newest(tables, gid, pid).is_some() {
         return Ok(None);
     }
-    let LockedCursor::Held(cursor) = cursor::lock_newest(tables, gid, pid, IfLocked::Wait) else { return Ok(None) };
-    if cursor.live_lease(clock::now()).is_none_or(|live| live.id != lease) {
+    // Do not lock the cursor for a lease that has ended, because the lock would keep other consumers from popping.
+    let has_ended = |cursor: &Cursor| cursor.live_lease(clock::now()).is_none_or(|live| live.id != lease);
+    let LockedCursor::Held(cursor) = cursor::lock_unless(tables, gid, pid, IfLocked::Wait, has_ended) else {
+        return Ok(None);
+    };
+    if has_ended(&cursor) {
         return Ok(None);
     }
     Ok(Some(Held { cursor: *cursor, partition, queue, group }))
@@ -296,8 +300,10 @@ impl Consumer<'_> {
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
         if before.hinted_at().is_some() && cursor.lease.is_none() {
-            // Wake only one consumer, because only one can lease the partition.
-            transaction::wake_some_consumers(self.queue.qid, 1);
+            // Only one consumer can lease the partition. But all must learn the time of a retry, because any of them
+            // may be busy by then.
+            let consumers = if cursor.not_before.is_some() { usize::MAX } else { 1 };
+            transaction::wake_some_consumers(self.queue.qid, consumers);
         }
         Ok(results)
     }

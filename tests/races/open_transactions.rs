@@ -132,3 +132,14 @@ async fn row_trigger_of_a_large_insert_writes_one_segment_per_partition() {
         .await;
     assert_eq!(segments(&a, "lines").await, expected);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transaction_that_has_used_an_ended_lease_does_not_block_the_partition() {
+    let s = crate::first_contact::sessions(2).await;
+    s[0].append("q", "p", &["a", "b"]).await;
+    let lease = s[0].one("SELECT lease_id FROM queen.pop('q')").await;
+    s[0].run(&format!("SELECT queen.ack_lease('{lease}')")).await;
+    s[0].run(&format!("BEGIN; SELECT queen.ack_lease('{lease}'), queen.release('{lease}')")).await;
+    assert_eq!(s[1].pop("'q'").await.len(), 1);
+    s[0].run("COMMIT").await;
+}

@@ -348,26 +348,31 @@ async fn slot_of_a_terminated_waiter_is_not_woken() {
 
 // A waiter that is not woken sleeps for up to a second, even if the retry is due earlier.
 #[tokio::test(flavor = "multi_thread")]
-async fn failure_with_a_delay_wakes_a_waiter_of_a_parallel_partition() {
-    let s = sessions(2).await;
-    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
-    s[0].run("SELECT queen.push('q', '{}') FROM generate_series(1, 50)").await;
-    let messages = s[0].pop("'q', 'g', batch => 50").await;
-    let waiting = s[1].start(&call(LONG_TIMEOUT));
-    let (before, begun) = (count_sleeps(s[1].pid), Instant::now());
-    for message in &messages {
-        wait_until_asleep(&s[0], s[1].pid).await;
-        let (lease, id) = (message.lease.as_ref().expect("a lease"), &message.transaction_id);
-        let sleeps = count_sleeps(s[1].pid);
-        s[0].run(&format!("SELECT queen.nack('{lease}', '{id}', 'no', delay => '1 hour')")).await;
-        while count_sleeps(s[1].pid) == sleeps && !waiting.is_finished() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+async fn failure_with_a_delay_wakes_all_waiters() {
+    for parallel in ["none", "all"] {
+        let s = sessions(3).await;
+        s[0].run(&format!(r#"SELECT queen.configure('q', '{{"parallel": "{parallel}"}}')"#)).await;
+        s[0].run("SELECT queen.push('q', '{}', n::text) FROM generate_series(1, 50) n").await;
+        let messages = s[0].pop("'q', 'g', batch => 50, max_partitions => 0, lease_seconds => 600").await;
+        let waiting = [s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT))];
+        let begun = Instant::now();
+        for message in &messages {
+            wait_until_asleep(&s[0], s[1].pid).await;
+            wait_until_asleep(&s[0], s[2].pid).await;
+            let (lease, id) = (message.lease.as_ref().expect("a lease"), &message.transaction_id);
+            let sleeps = [s[1].pid, s[2].pid].map(|pid| (pid, count_sleeps(pid)));
+            s[0].run(&format!("SELECT queen.nack('{lease}', '{id}', 'no', delay => '1 hour')")).await;
+            while sleeps.iter().any(|&(pid, before)| count_sleeps(pid) == before) && !waiting[0].is_finished() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            // A waiter also wakes up by itself, once per second.
+            assert!(2 * begun.elapsed().as_secs() < messages.len() as u64, "{parallel}: the timeout woke a waiter");
+        }
+        s[0].append("q", "Default", &["a", "b"]).await;
+        for waiter in waiting {
+            waiter.result().await;
         }
     }
-    let (woken, timeouts) = (count_sleeps(s[1].pid) - before, begun.elapsed().as_secs());
-    assert!(woken > 2 * timeouts, "woken {woken} times, {timeouts} of them by the timeout");
-    s[0].run("SELECT queen.push('q', '{}')").await;
-    waiting.result().await;
 }
 
 // If `wait` returned true, the consumer would pop in vain and wait again, thousands of times a second.

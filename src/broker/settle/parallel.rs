@@ -171,12 +171,12 @@ impl Consumer<'_> {
                 // The consumer has handed the message back, so do not count this attempt towards `maxDeliveries`, which
                 // is meant for crashes.
                 let (deferrals, attempts) = (delivery.deferrals.saturating_add(1), delivery.attempts.saturating_sub(1));
-                self.deliver_again(&Delivery { due_at: delayed.unwrap_or(now), deferrals, attempts, ..again }, now);
+                self.deliver_again(&Delivery { due_at: delayed.unwrap_or(now), deferrals, attempts, ..again });
             }
             Verdict::Retried => {
                 let failures = delivery.failures.saturating_add(1);
                 let due_at = delayed.or_else(|| self.pause(&timing, failures, now)).unwrap_or(now);
-                self.deliver_again(&Delivery { due_at, failures, failing_since: Some(failing_since), ..again }, now);
+                self.deliver_again(&Delivery { due_at, failures, failing_since: Some(failing_since), ..again });
             }
             Verdict::DeadLetter => {
                 let is_final = matches!(status, Status::DeadLetter | Status::NonRetryable);
@@ -212,17 +212,13 @@ impl Consumer<'_> {
         }
     }
 
-    fn deliver_again(&self, delivery: &Delivery, now: i64) {
+    fn deliver_again(&self, delivery: &Delivery) {
         delivery::insert(self.tables, delivery);
         if self.group.registered {
             delivery_hints::add_for_returned(self.tables, delivery.gid, delivery.pid, delivery.due_at);
         }
-        if delivery.due_at <= now {
-            transaction::wake_consumers(self.queue.qid);
-        } else {
-            // Wake one waiting consumer, because it might otherwise sleep past the time of the retry.
-            transaction::wake_some_consumers(self.queue.qid, 1);
-        }
+        // Wake all consumers even if the retry is later, because they might sleep past its time.
+        transaction::wake_consumers(self.queue.qid);
     }
 
     /// Returns the result for an acknowledgment whose message is not in the lease.
@@ -312,7 +308,7 @@ pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> 
     let released = change_lease(tables, tenant, lease, IfLocked::Wait, |delivery, consumer| {
         let now = clock::now();
         delivery::delete(tables, delivery);
-        consumer.deliver_again(&Delivery { lease: None, due_at: now, ..delivery.clone() }, now);
+        consumer.deliver_again(&Delivery { lease: None, due_at: now, ..delivery.clone() });
         transaction::require_durable();
         Ok(())
     })?;
