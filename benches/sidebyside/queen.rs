@@ -10,7 +10,7 @@
 //! | `queen-nodedup` | as `queen`, but the queue has `dedupWindowSeconds` 0 |
 //! | `queen-many` | as `queen-sql`, but batches use `push_many`, which stores them at the commit |
 //! | `queen-jobs` | as `queen`, but names no partition, as in a job queue: consumers take the messages in parallel |
-//! | `queen-next` | as `queen-jobs`, but consumers call `next`, which waits for messages and completes the previous ones |
+//! | `queen-next` | as `queen-jobs`, but consumers call `next`, which waits for messages and completes the previous ones. Batches use `push_many`, as in an application |
 //! | `queen-ackid` | as `queen-sql`, but acknowledges by id: `ack` for one message, `ack_batch` for more |
 //!
 //! A pop claims one partition. If the queue has more than 64 partitions, it claims up to as many partitions as messages.
@@ -58,7 +58,7 @@ impl Queen {
             Box::new(Queen { name: "queen-nodedup", dedup: false, ..Queen::PLAIN }),
             Box::new(Queen { name: "queen-many", many: true, ..Queen::ROWS }),
             Box::new(Queen { name: "queen-jobs", jobs: true, ..Queen::PLAIN }),
-            Box::new(Queen { name: "queen-next", jobs: true, next: true, ..Queen::PLAIN }),
+            Box::new(Queen { name: "queen-next", jobs: true, next: true, many: true, ..Queen::PLAIN }),
             Box::new(Queen { name: "queen-ackid", ack_by_id: true, ..Queen::ROWS }),
         ]
     }

@@ -158,20 +158,17 @@ fn append_to_queue(
     for (n, (of_partition, partition)) in target.partitions.iter().enumerate() {
         let mut partition = partition.clone();
         let mut held = partition::try_lock_for_append(tables, &partition);
+        let is_only_partition = of_partition.len() == pushes.len();
         if held == Lock::Busy {
-            held = match pushes {
-                // Another session has locked this partition. If this transaction is committing and pushes only one
-                // message, ask the lock's holder to store the message.
-                [only] if phase == TransactionPhase::Committing && sealer.is_none() => {
-                    match share_append(tables, &partition, only) {
-                        SharedAppend::Stored(pushed) => {
-                            results[of_partition[0]] = Some(pushed);
-                            return Ok(true);
-                        }
-                        SharedAppend::NotStored(held) => held,
-                    }
+            // Another session has locked this partition. If this transaction is committing and needs no other
+            // partition, ask the lock's next holder to store the messages.
+            held = if is_only_partition && phase == TransactionPhase::Committing && sealer.is_none() {
+                match share_append(tables, &partition, pushes, results) {
+                    SharedAppend::Stored => return Ok(true),
+                    SharedAppend::NotStored(held) => held,
                 }
-                _ => wait_for_partition(tables, &partition),
+            } else {
+                wait_for_partition(tables, &partition)
             };
         }
         while held != Lock::Held {
@@ -200,7 +197,6 @@ fn append_to_queue(
             sealer = encryption::sealer(&queue.name, &queue.options)?;
         }
         transaction::note_append(partition.pid);
-        let is_only_partition = of_partition.len() == pushes.len();
         let sealer = sealer.as_ref();
         let writer = Writer { tables, pushes, queue: &queue, partition: &partition, sealer, phase, is_only_partition };
         if let Some(written) = writer.append(of_partition, results)? {
@@ -226,26 +222,40 @@ fn wait_for_partition(tables: &Tables, partition: &Partition) -> Lock {
 }
 
 enum SharedAppend {
-    /// Another session has stored the message and committed.
-    Stored(Pushed),
-    /// No other session has stored the message, so this session must append it. The [`Lock`] says whether this session
-    /// has locked the partition.
+    /// Another session has stored the messages and committed.
+    Stored,
+    /// No other session has stored the messages, so this session must append them. The [`Lock`] says whether this
+    /// session has locked the partition.
     NotStored(Lock),
 }
 
-/// Tries to have this message stored by the session that holds the partition's lock (see [`append_offers`]). Locks the
-/// partition if no other session stores the message.
-fn share_append(tables: &Tables, partition: &Partition, push: &Push<'_>) -> SharedAppend {
-    let plain =
-        push.transaction_id.is_none() && push.trace_id.is_none() && push.headers.is_none() && push.producer.is_none();
-    let Some(id) = push.id.filter(|_| plain && transaction::nothing_written() && !transaction::may_still_fail()) else {
+/// Tries to have the messages stored by the session that locks the partition next (see [`append_offers`]), and then
+/// sets their results. Locks the partition if no other session stores the messages.
+fn share_append(
+    tables: &Tables,
+    partition: &Partition,
+    pushes: &[Push<'_>],
+    results: &mut [Option<Pushed>],
+) -> SharedAppend {
+    let mut messages = append_offers::Messages::EMPTY;
+    let all_fit = pushes.iter().all(|push| {
+        let is_plain = push.transaction_id.is_none()
+            && push.trace_id.is_none()
+            && push.headers.is_none()
+            && push.producer.is_none();
+        is_plain && push.id.is_some_and(|id| messages.add(id, push.payload.as_bytes()))
+    });
+    if !all_fit || !transaction::nothing_written() || transaction::may_still_fail() {
         return SharedAppend::NotStored(wait_for_partition(tables, partition));
-    };
+    }
     let try_lock = || partition::try_lock_for_append(tables, partition);
-    match append_offers::offer(partition.pid, id, push.payload.as_bytes(), try_lock) {
+    match append_offers::offer(partition.pid, &messages, try_lock) {
         Offer::Stored { offset, lsn } => {
             append_offers::wait_durable(lsn);
-            SharedAppend::Stored(Pushed { message_id: id, partition_id: partition.id, offset, duplicate: false })
+            for ((result, (message_id, _)), offset) in results.iter_mut().zip(messages.iter()).zip(offset..) {
+                *result = Some(Pushed { message_id, partition_id: partition.id, offset, duplicate: false });
+            }
+            SharedAppend::Stored
         }
         Offer::Locked => SharedAppend::NotStored(Lock::Held),
         Offer::Gone => SharedAppend::NotStored(Lock::Gone),
@@ -377,26 +387,25 @@ impl Writer<'_> {
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
             // Lock all tables first, so that the waiting sessions can still cancel their pushes if a lock blocks.
-            tables.open_all();
+            tables.lock_for_append();
             append_offers::take(partition.pid)
         } else {
             Vec::new()
         };
-        frames.extend(offered.iter().map(|taken| NewFrame {
-            id: taken.id,
-            transaction_id: None,
-            payload: &taken.payload,
-            headers: None,
-            trace_id: None,
-            producer: None,
-            enqueued_at: None,
-            encrypted: false,
-            by_broker: false,
-        }));
-        let own = fresh.len() as i64;
-        transaction::note_append_for(
-            offered.iter().zip(before.offset + 1 + own..).map(|(taken, offset)| taken.written(offset)),
-        );
+        for taken in &offered {
+            transaction::note_append_for(taken.written(before.offset + 1 + frames.len() as i64));
+            frames.extend(taken.messages.iter().map(|(id, payload)| NewFrame {
+                id,
+                transaction_id: None,
+                payload,
+                headers: None,
+                trace_id: None,
+                producer: None,
+                enqueued_at: None,
+                encrypted: false,
+                by_broker: false,
+            }));
+        }
         let mut offset = before.offset + 1;
         for (part, written_at) in split(&frames).into_iter().zip(created_at..) {
             let data = encode(part, &settings::encode_options())?;

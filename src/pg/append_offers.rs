@@ -7,6 +7,7 @@
 //! it tells the waiting sessions whether it has committed. Each session whose message was stored then waits until the
 //! commit is as durable as its own `synchronous_commit` demands.
 //!
+//! - Another session stores either all messages of a transaction, or none of them.
 //! - A transaction lets another session store its message only if it has written nothing else, because its rollback
 //!   could not remove the message.
 //! - A transaction stores messages of other sessions only when it is about to commit. If the appending transaction
@@ -32,8 +33,10 @@ use pgrx::pg_sys;
 use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Maximum size of a payload that one session can store for another, in bytes.
-pub const MAX_OFFERED_BYTES: usize = 4096 - 48;
+/// Maximum total size of the payloads that one session can store for another, in bytes.
+const MAX_OFFERED_BYTES: usize = 4048;
+/// Maximum number of messages that one session can store for another.
+const MAX_OFFERED_MESSAGES: usize = 16;
 const MAX_OFFERS_PER_APPEND: usize = 128;
 /// Milliseconds that a session waits for another one to store its message, before it waits for the partition's lock.
 const OFFER_TIMEOUT_MS: i64 = 500;
@@ -44,11 +47,10 @@ const DONE: u64 = 3;
 const RETURNED: u64 = 4;
 const STATE: u64 = 7;
 
-/// The shared memory in which a session leaves one message for another session to store. A session fills its `Slot`
+/// The shared memory in which a session leaves its messages for another session to store. A session fills its `Slot`
 /// before it sets the state to `WAITING`, and other sessions read the `Slot` only after seeing that state.
 #[repr(C)]
 struct Slot {
-    id: UnsafeCell<u128>,
     pid: AtomicI64,
     database: AtomicU32,
     /// The `synchronous_commit` of the session that pushed the message.
@@ -56,8 +58,40 @@ struct Slot {
     offset: AtomicI64,
     /// The WAL position after the commit record of the transaction that has stored the message.
     lsn: AtomicU64,
-    length: AtomicU32,
-    payload: UnsafeCell<[u8; MAX_OFFERED_BYTES]>,
+    messages: UnsafeCell<Messages>,
+}
+
+/// The messages of one transaction, in a form that fits into shared memory. All zeros are an empty list.
+#[derive(Clone, Copy)]
+pub struct Messages {
+    count: usize,
+    ids: [u128; MAX_OFFERED_MESSAGES],
+    /// The payload of message `n` is `payloads[starts[n]..starts[n + 1]]`.
+    starts: [usize; MAX_OFFERED_MESSAGES + 1],
+    payloads: [u8; MAX_OFFERED_BYTES],
+}
+
+impl Messages {
+    pub const EMPTY: Messages = Messages { count: 0, ids: [0; _], starts: [0; _], payloads: [0; _] };
+
+    /// Adds a message. Returns `false` if it does not fit.
+    pub fn add(&mut self, id: u128, payload: &[u8]) -> bool {
+        let start = self.starts[self.count];
+        let end = start + payload.len();
+        if self.count == MAX_OFFERED_MESSAGES || end > MAX_OFFERED_BYTES {
+            return false;
+        }
+        self.payloads[start..end].copy_from_slice(payload);
+        self.ids[self.count] = id;
+        self.count += 1;
+        self.starts[self.count] = end;
+        true
+    }
+
+    /// Returns the id and the payload of each message.
+    pub fn iter(&self) -> impl Iterator<Item = (u128, &[u8])> {
+        (0..self.count).map(|n| (self.ids[n], &self.payloads[self.starts[n]..self.starts[n + 1]]))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -167,19 +201,15 @@ impl Drop for PublishedOffer<'_> {
     }
 }
 
-/// Asks the session that appends to the partition next to store a message, and waits for the result. `try_lock` tries
+/// Asks the session that appends to the partition next to store messages, and waits for the result. `try_lock` tries
 /// to lock the partition, and returns at once if another transaction has locked it.
-pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> Lock) -> Offer {
-    let Some(s) = shared().filter(|_| payload.len() <= MAX_OFFERED_BYTES) else { return Offer::Wait };
+pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) -> Offer {
+    let Some(s) = shared() else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
     let Some(head) = s.heads.get(n) else { return Offer::Wait };
     let slot = s.slot(n);
     // SAFETY: this backend has no message in shared memory yet, so no other backend reads or writes its `Slot`.
-    unsafe {
-        *slot.id.get() = id;
-        (&mut *slot.payload.get())[..payload.len()].copy_from_slice(payload);
-    }
-    slot.length.store(payload.len() as u32, SeqCst);
+    unsafe { *slot.messages.get() = *messages };
     slot.pid.store(pid, SeqCst);
     slot.database.store(database::current().to_u32(), SeqCst);
     slot.level.store(level(), SeqCst);
@@ -217,11 +247,10 @@ pub fn offer(pid: i64, id: u128, payload: &[u8], mut try_lock: impl FnMut() -> L
     }
 }
 
-/// A message of another session that this transaction is going to store.
+/// The messages of another session that this transaction is going to store.
 pub struct Taken {
     slot: usize,
-    pub id: u128,
-    pub payload: Vec<u8>,
+    pub messages: Messages,
 }
 
 /// Returns whether any message, in any partition, is waiting for another session to store it.
@@ -250,17 +279,15 @@ pub fn take(pid: i64) -> Vec<Taken> {
                 continue;
             }
             s.waiting.fetch_sub(1, SeqCst);
-            let length = (slot.length.load(SeqCst) as usize).min(MAX_OFFERED_BYTES);
             // SAFETY: a session fills its `Slot` before the state becomes `WAITING`, and does not change it while the
             // state is `TAKEN`.
-            let (id, payload) = unsafe { (*slot.id.get(), (&*slot.payload.get())[..length].to_vec()) };
-            taken.push(Taken { slot: n, id, payload });
+            taken.push(Taken { slot: n, messages: unsafe { *slot.messages.get() } });
         }
     }
     taken
 }
 
-/// A message of another session that this transaction has stored at `offset`.
+/// The messages of another session that this transaction has stored, beginning at `offset`.
 pub struct Written {
     slot: usize,
     offset: i64,

@@ -295,14 +295,15 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks the tables and indexes needed to append messages, so that DDL commands cannot block the append later.
-    pub fn open_all(&self) {
-        // The first nine entries of `LAYOUTS` include all tables that are written when messages are appended.
-        for (slot, layout) in self.slots.iter().zip(&LAYOUTS[..9]) {
-            slot.get_or_init(|| RefCell::new(Table::open(layout))).borrow().writer();
+    /// Locks the tables and indexes that an append still needs after locking its partition, so that DDL commands cannot
+    /// block the append later.
+    pub fn lock_for_append(&self) {
+        for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
+            written.borrow().writer();
         }
-        // Appending messages also reads the table `parallel_cursor`.
-        self.parallel_cursor().borrow().index(0);
+        for read in [self.queue(), self.trimmed(), self.subscription(), self.cursor(), self.parallel_cursor()] {
+            read.borrow().index(0);
+        }
     }
 
     tables! {

@@ -121,8 +121,8 @@ pub fn note_append(pid: i64) {
 }
 
 /// Records the messages stored for other sessions, so that these sessions are notified when this transaction ends.
-pub fn note_append_for(written: impl Iterator<Item = append_offers::Written>) {
-    with(|s| s.written.extend(written));
+pub fn note_append_for(written: append_offers::Written) {
+    with(|s| s.written.push(written));
 }
 
 /// Returns whether the client has started a transaction block, which can stay open after the current statement.

@@ -1,4 +1,4 @@
-//! Single pushes that wait for the same partition are appended together by one of their sessions (shared append). Each
+//! Small pushes that wait for the same partition are appended together by one of their sessions (shared append). Each
 //! message is still stored if and only if its own transaction commits, and each push can be cancelled.
 
 use crate::first_contact::sessions;
@@ -264,4 +264,64 @@ async fn push_with_a_pending_notify_is_not_shared() {
     holder.run("COMMIT").await;
     commit.result().await;
     assert_eq!(producer.stored_ids("q").await["Default"].len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_batches_share_a_segment_and_all_batches_stay_in_order() {
+    // The number of messages and the bytes of each: within the limits of a shared append, at them, and beyond them.
+    let batches = [(2, 10), (3, 10), (16, 253), (17, 10), (2, 2025)];
+    let s = sessions(batches.len() + 2).await;
+    let mut has_shared = false;
+    // Repeat, because on a busy machine a session may stop offering its messages before the partition is unlocked.
+    for round in 0..20 {
+        let queue = format!("q{round}");
+        s[0].append(&queue, "Default", &["first"]).await;
+        s[1].run(&format!("BEGIN; SELECT queen.push('{queue}', '0'), queen.flush()")).await;
+        let mut pushes = Vec::new();
+        for (session, (count, bytes)) in s[2..].iter().zip(batches) {
+            let payloads =
+                format!("ARRAY(SELECT to_jsonb(rpad(n::text, {bytes} - 2)) FROM generate_series(1, {count}) n)");
+            pushes.push(session.start(&format!("SELECT message_id FROM queen.push_many('{queue}', {payloads})")));
+            let waits = "SELECT wait_event_type IN ('Extension', 'Lock') FROM pg_stat_activity";
+            s[0].wait_for(&format!("{waits} WHERE pid = {}", session.pid)).await;
+        }
+        let segments_before = s[1].number("SELECT count(*) FROM queen.segment; COMMIT").await;
+        for (push, (count, bytes)) in pushes.into_iter().zip(batches) {
+            let ids = push.result().await.concat();
+            let stored = format!(r#"SELECT message_id, payload FROM queen.messages('{queue}') ORDER BY "offset""#);
+            let expected: Vec<_> =
+                (1..).zip(ids).map(|(n, id)| vec![id, Some(format!("\"{n:<width$}\"", width = bytes - 2))]).collect();
+            assert!(s[0].rows(&stored).await.windows(count).any(|rows| rows == expected), "{count} of {bytes} bytes");
+        }
+        assert_eq!(s[0].stored_ids(&queue).await["Default"].len(), 2 + batches.iter().map(|b| b.0).sum::<usize>());
+        has_shared = s[0].number("SELECT count(*) FROM queen.segment").await - segments_before <= 3;
+        if has_shared {
+            break;
+        }
+    }
+    assert!(has_shared);
+    s[0].check_storage().await;
+}
+
+// A push cannot be cancelled once another session has taken it over, so that session must not wait for a lock any more.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_push_is_taken_over_by_a_session_that_then_waits_for_an_index() {
+    let s = sessions(5).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all", "retentionSeconds": 3600}')"#).await;
+    s[0].pop("'q'").await;
+    s[0].append("q", "Default", &["first"]).await;
+    let indexes = "SELECT indexname FROM pg_indexes WHERE schemaname = 'queen' AND tablename <> 'partition'";
+    for index in s[0].rows(indexes).await.concat().into_iter().flatten() {
+        s[1].run("BEGIN; SELECT FROM queen.partition FOR UPDATE").await;
+        s[2].run(&format!("BEGIN; ALTER INDEX queen.{index} SET TABLESPACE pg_default")).await;
+        let pushes = [&s[3], &s[4]].map(|session| session.start("SELECT queen.push('q', '1')"));
+        let both = format!("SELECT count(*) = 2 FROM pg_stat_activity WHERE pid IN ({}, {})", s[3].pid, s[4].pid);
+        s[0].wait_for(&format!("{both} AND wait_event_type IN ('Extension', 'Lock')")).await;
+        s[1].run("COMMIT").await;
+        s[0].wait_for(&format!("{both} AND (state = 'idle' OR wait_event_type = 'Lock') -- {index}")).await;
+        s[2].run("ROLLBACK").await;
+        for push in pushes {
+            push.result().await;
+        }
+    }
 }
