@@ -19,6 +19,7 @@
 --   lease_seconds   The same as in queen.pop.
 --   timeout_ms      Wait at most this many milliseconds for a message.
 --   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
+--                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
 -- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
 --         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,
 --         headers, created_at, delivery_attempt and failures, as in type queen.message. completed is the number of
@@ -36,7 +37,7 @@ CREATE PROCEDURE queen.next(
     batch int DEFAULT 1,
     lease_seconds int DEFAULT NULL,
     timeout_ms int DEFAULT 30000,
-    gather_ms int DEFAULT 4
+    gather_ms int DEFAULT NULL
 )
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_next';

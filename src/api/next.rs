@@ -44,6 +44,8 @@ const LEASE_END_MARGIN: i64 = 250_000;
 struct EmptiedQueue {
     queue: Queue,
     lease_end: i64,
+    /// Number of messages that the call has delivered.
+    messages: i64,
 }
 
 thread_local! {
@@ -66,13 +68,15 @@ struct Consumer {
 pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
     call.require_commits("queen.next", "In a transaction block, call queen.ack_lease and queen.pop instead.")?;
     names::check_queue(args.queue)?;
+    let tenant = settings::tenant()?;
+    let emptied = EMPTIED_QUEUE.take().filter(|last| last.queue.tenant == tenant && last.queue.name == args.queue);
     let consumer = Consumer {
-        tenant: settings::tenant()?,
+        tenant,
         queue: args.queue.to_owned(),
         group: arguments::group(args.consumer_group)?.to_owned(),
         batch: arguments::at_least_one(args.batch, "batch", 1)?,
         lease_seconds: args.lease_seconds.map(arguments::lease_seconds).transpose()?,
-        gather_ms: gather_ms(args.gather_ms)?,
+        gather_ms: gather_ms(args.gather_ms, emptied.as_ref())?,
         has_group: Cell::new(false),
     };
     let end = clock::now() + i64::from(arguments::not_negative(args.timeout_ms, "timeout_ms", 30_000)?) * 1000;
@@ -85,7 +89,6 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             Ok(())
         };
-        let emptied = consumer.emptied_queue();
         let mut qid = emptied.as_ref().map(|emptied| emptied.queue.qid);
         if let Some(emptied) = emptied.filter(|_| args.lease_id.is_some() && consumer.gathers()) {
             let qid = emptied.queue.qid;
@@ -138,8 +141,16 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
 /// shorter than the shortest lease, because the consumer's previous messages are completed only after it.
 const GATHER_LIMIT_MS: i32 = 1000;
 
-fn gather_ms(value: Option<i32>) -> Result<i32> {
-    let value = arguments::not_negative(value, "gather_ms", 4)?;
+/// The default of `gather_ms`.
+const DEFAULT_GATHER_MS: i32 = 4;
+/// After a batch with this many messages, the default of `gather_ms` is halved, because even larger batches would save
+/// little CPU time.
+const LARGE_BATCH: i64 = 8;
+
+fn gather_ms(value: Option<i32>, last_call: Option<&EmptiedQueue>) -> Result<i32> {
+    let is_busy = last_call.is_some_and(|call| call.messages >= LARGE_BATCH);
+    let default = if is_busy { DEFAULT_GATHER_MS / 2 } else { DEFAULT_GATHER_MS };
+    let value = arguments::not_negative(value, "gather_ms", default)?;
     if value < GATHER_LIMIT_MS {
         return Ok(value);
     }
@@ -169,14 +180,10 @@ impl Consumer {
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
             let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
-            EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end: clock::now() + i64::from(seconds) * 1_000_000 }));
+            let lease_end = clock::now() + i64::from(seconds) * 1_000_000;
+            EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end, messages: delivered }));
         }
         Ok(Some((first.lease, pop::messages_json(&search.found)?)))
-    }
-
-    /// Returns the consumer's queue if this session's last `next` has taken all of its messages.
-    fn emptied_queue(&self) -> Option<EmptiedQueue> {
-        EMPTIED_QUEUE.take().filter(|last| last.queue.tenant == self.tenant && last.queue.name == self.queue)
     }
 
     /// Returns whether the consumer waits for more messages before it pops.
