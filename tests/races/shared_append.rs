@@ -300,7 +300,7 @@ async fn small_batches_share_a_segment_and_all_batches_stay_in_order() {
         }
     }
     assert!(has_shared);
-    s[0].check_storage().await;
+    assert!(s[0].rows("SELECT * FROM queen.verify()").await.is_empty());
 }
 
 // A push cannot be cancelled once another session has taken it over, so that session must not wait for a lock any more.

@@ -354,6 +354,8 @@ async fn failure_with_a_delay_wakes_all_waiters() {
         s[0].run(&format!(r#"SELECT queen.configure('q', '{{"parallel": "{parallel}"}}')"#)).await;
         s[0].run("SELECT queen.push('q', '{}', n::text) FROM generate_series(1, 50) n").await;
         let messages = s[0].pop("'q', 'g', batch => 50, max_partitions => 0, lease_seconds => 600").await;
+        // `wait` returns at once if many leased partitions have a due delivery hint, so let a pop postpone the hints.
+        assert!(s[0].pop("'q', 'g'").await.is_empty());
         let waiting = [s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT))];
         let begun = Instant::now();
         for message in &messages {
