@@ -26,12 +26,12 @@ struct LeaseAcks<'a> {
     positions: Vec<usize>,
 }
 
-/// Applies requests, each of which has the name of a consumer group and acknowledgments. Returns the results of each
-/// request. If a request fails, calls `name_request` with the request's index and the error, so that the error can name
-/// the request.
+/// Applies the acknowledgments of several requests, each for one consumer group, and returns each request's results. If
+/// a request fails, calls `name_request` to add the request's index to the error.
 ///
-/// To prevent deadlocks, first locks the cursors of all ordered partitions, and then the acknowledged messages of all
-/// parallel partitions. Both kinds of locks are sorted by group name and by the partition's `pid`.
+/// To prevent deadlocks, first locks the groups' cursors in partitions that are consumed in order, and then the
+/// acknowledged messages in those consumed in parallel. Cursors and messages are each locked in order of group name and
+/// of the partition's numeric id.
 pub fn settle_all(
     tables: &Tables,
     tenant: u128,
@@ -69,8 +69,8 @@ pub fn settle_all(
         cursors.push((reached, parts));
     }
     for (reached, mut parts) in cursors {
-        // Transactions lock the messages of a parallel partition in the order of their lease ids. If an acknowledgment
-        // has no lease id, its message can belong to any lease, so lock all messages in one step.
+        // If a partition is consumed in parallel, all transactions lock its messages in the order of their lease ids.
+        // If an acknowledgment has no lease id, its message can belong to any lease, so lock all messages in one step.
         let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
         if by_lease {
             parts.sort_by_key(|part| part.lease);
@@ -94,8 +94,8 @@ pub fn settle_all(
     Ok(results)
 }
 
-/// Locks the messages of a parallel partition that are acknowledged in `parts`. Does nothing if `parts` has only one
-/// element, because [`settle::acks_of_reached`] then locks the messages in the right order.
+/// Locks the messages that `parts` acknowledges, if their partition is consumed in parallel. Does nothing if `parts`
+/// has only one element, because [`settle::acks_of_reached`] then locks the messages in the right order.
 fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
     let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
     let (partition, _, group) = &**found;

@@ -51,8 +51,7 @@ pub fn forget_first_offsets() {
     });
 }
 
-/// Maximum number of uncompressed bytes in one segment. If the messages of an append do not fit into one segment, the
-/// append writes several segments.
+/// Maximum number of uncompressed bytes of messages in one table row (a segment). Larger appends write several rows.
 pub const SEGMENT_BYTES: usize = 32 << 20;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -93,8 +92,8 @@ pub fn append(tables: &Tables, pushes: &[Push<'_>], phase: TransactionPhase) -> 
 /// A queue to which a call of [`append`] adds messages.
 struct Target<'o> {
     queue: Rc<Queue>,
-    /// The value of [`queue_generation`] just before the queue's options were read. If [`queue_generation`] has
-    /// changed, the options in `queue` may be outdated.
+    /// The counter of queue changes ([`queue_generation`]) just before the queue's options were read. If the counter
+    /// has changed since, the options in `queue` may be outdated.
     generation: u64,
     /// The target partitions, sorted by name, each with the indexes of its messages in `pushes`.
     partitions: Vec<(&'o [usize], Rc<Partition>)>,
@@ -161,7 +160,7 @@ fn append_to_queue(
         let is_only_partition = of_partition.len() == pushes.len();
         if held == Lock::Busy {
             // Another session has locked this partition. If this transaction is committing and needs no other
-            // partition, ask the lock's next holder to store the messages.
+            // partition, try to hand its messages to the lock's next holder, which stores them with its own.
             held = if is_only_partition && phase == TransactionPhase::Committing && sealer.is_none() {
                 match share_append(tables, &partition, pushes, results) {
                     SharedAppend::Stored => return Ok(true),
@@ -204,8 +203,8 @@ fn append_to_queue(
             appended.push((partition, written));
         }
     }
-    // Write delivery hints. Read the groups only after writing all messages, so that a concurrently created group
-    // either gets a delivery hint or finds the messages itself.
+    // Point each group's pops to the new messages. Read the list of groups only after writing all messages, so that a
+    // concurrently created group is either on the list or finds the messages itself.
     if !appended.is_empty() {
         for group in subscription::for_hints(tables, queue.qid).iter().filter(|g| g.registered) {
             for (partition, written) in &appended {
@@ -222,15 +221,14 @@ fn wait_for_partition(tables: &Tables, partition: &Partition) -> Lock {
 }
 
 enum SharedAppend {
-    /// Another session has stored the messages and committed.
+    /// The session that held the partition's lock has stored this session's messages with its own, and committed.
     Stored,
-    /// No other session has stored the messages, so this session must append them. The [`Lock`] says whether this
-    /// session has locked the partition.
+    /// This session must store its messages itself. The [`Lock`] says whether this session has locked the partition.
     NotStored(Lock),
 }
 
-/// Tries to have the messages stored by the session that locks the partition next (see [`append_offers`]), and then
-/// sets their results. Locks the partition if no other session stores the messages.
+/// Offers this session's messages to the session that locks the partition next, to store with its own (see
+/// [`append_offers`]). Fills `results` if another session stores the messages, and otherwise locks the partition.
 fn share_append(
     tables: &Tables,
     partition: &Partition,
@@ -345,7 +343,7 @@ impl Writer<'_> {
         Ok((fresh, repetitions))
     }
 
-    /// Writes the messages as segments. Returns the offset of the last written message.
+    /// Writes the messages to the table `segment`. Returns the offset of the last written message.
     fn write(
         &self,
         fresh: &[usize],
@@ -382,11 +380,11 @@ impl Writer<'_> {
                 by_broker: push.by_broker,
             });
         }
-        // Take over the pushes of waiting sessions only if this transaction needs no further partition lock, because a
-        // push cannot be cancelled once it is taken over.
+        // This transaction may also store the messages of sessions that wait for the partition. A session cannot cancel
+        // its push after handing over its messages, so accept them only if no other partition must be locked.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Lock all tables first, so that the waiting sessions can still cancel their pushes if a lock blocks.
+            // Lock the tables before accepting other sessions' messages, so they can still cancel if a lock blocks.
             tables.lock_for_append();
             append_offers::take(partition.pid)
         } else {
@@ -428,7 +426,7 @@ impl Writer<'_> {
     }
 }
 
-/// Divides the messages into segments of at most [`SEGMENT_BYTES`].
+/// Divides the messages among table rows of at most [`SEGMENT_BYTES`] each.
 fn split<'f, 'a>(frames: &'f [NewFrame<'a>]) -> Vec<&'f [NewFrame<'a>]> {
     let mut parts = Vec::new();
     let (mut start, mut bytes) = (0, 0);

@@ -119,8 +119,7 @@ pub fn newest_first(
             Some(status) => offsets.retain(|&offset| progress.status_by_offset(offset) == status),
             None => {}
         }
-        // If the partition has dead letters, read each message, because its transaction id shows whether it is a dead
-        // letter.
+        // If the partition has dead letters, read each message, because its offset alone does not show its status.
         let must_read =
             progress.has_dead_letters && filter.status.is_some_and(|status| status != MessageStatus::DeadLetter);
         if !must_read {
@@ -129,7 +128,7 @@ pub fn newest_first(
             skipped += skip;
             offsets.truncate(filter.max_rows - visited);
         }
-        // Skip the segment if retention has deleted it in the meantime.
+        // Skip these messages if retention has deleted them in the meantime.
         if !offsets.is_empty()
             && let Some(segment) = segment::holding(tables, reader.partition.pid, reader.segment.base)
         {
@@ -163,12 +162,12 @@ pub fn newest_first(
     Ok(())
 }
 
-/// Reads the segments of one partition, newest first.
+/// Reads a partition's segments (table rows of consecutive messages), newest first.
 struct BackwardReader<'t> {
     queue: Rc<Queue>,
     groups: Rc<[Subscription]>,
     partition: Partition,
-    /// The progress of consumer groups in the partition, or `None` until the first segment of the partition is read.
+    /// The progress of consumer groups in the partition, or `None` until the first of its messages is read.
     progress: Option<PartitionProgress<'t>>,
     /// Offsets of all dead letters of the partition, or `None` until they are read.
     dead_letters: Option<HashSet<i64>>,
@@ -222,9 +221,10 @@ fn readers<'t>(tables: &'t Tables, tenant: u128, filter: &MessageFilter<'_>) -> 
     Ok(readers)
 }
 
-/// Returns a partition's newest segment in the time range of the filter.
+/// Returns a partition's newest row of messages in the time range of the filter.
 fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'_>) -> Option<segment::Head> {
-    // The previous page of results may have ended inside a segment, so include that segment's time in the range.
+    // The previous page of results may have ended amid the messages of one row, so include that row's time in the
+    // range.
     let to =
         filter.after.map_or(i64::MAX, |after| after.created_at.saturating_add(i64::from(partition.pid <= after.pid)));
     let to = filter.to.min(to);
@@ -243,7 +243,7 @@ fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'
 }
 
 impl BackwardReader<'_> {
-    /// Moves the reader to the previous segment of the partition. Returns `false` if no earlier segment is in the time
+    /// Moves the reader to the partition's previous row of messages. Returns `false` if no earlier row is in the time
     /// range of the filter.
     fn go_back(&mut self, tables: &Tables) -> bool {
         match segment::at_or_before(tables, self.partition.pid, self.segment.base - 1) {
@@ -256,8 +256,8 @@ impl BackwardReader<'_> {
     }
 }
 
-/// Calls `visit` with the newest message that has this transaction id in the partition. Returns `None` if no message
-/// has this transaction id.
+/// Calls `visit` with the partition's newest message whose deduplication key is `transaction_id`. Returns `None` if the
+/// partition has no message with this key.
 pub fn one<T>(
     tables: &Tables,
     tenant: u128,

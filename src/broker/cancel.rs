@@ -14,8 +14,8 @@ use crate::tables::{cursor, dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
 
-/// Maximum time by which [`cancel`] expects a scheduled message to be overdue, in microseconds. A message can be
-/// overdue because its encryption key is missing, for example.
+/// Maximum time by which [`cancel`] expects a scheduled message to be overdue, in microseconds. A scheduled message can
+/// be overdue because its encryption key is missing, for example.
 const MAX_POSTPONED: i64 = 365 * 86_400_000_000;
 
 /// The outcome of [`cancel`].
@@ -47,7 +47,7 @@ impl CancelResult {
 /// deletes its timer.
 ///
 /// # Errors
-/// Returns `InvalidArgument` for an ordered partition, because a group must finish its messages in order.
+/// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order.
 pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     let mut result = CancelResult::Unknown;
     if timer::delete_message(tenant, queue, message_id, 0) {
@@ -124,8 +124,8 @@ fn settle(
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // The group's progress is unknown if another transaction still locks the group's cursor from before the
-        // partition became parallel.
+        // The group's progress is unknown while a transaction that began consuming the partition in order, before the
+        // option `parallel` was set, still locks the group's cursor.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
             return Ok(CancelResult::InOpenTransaction);
         };

@@ -1,5 +1,4 @@
-//! Chooses the partitions from which a pop claims messages: the partition that the client names, or any partition of a
-//! queue. If the client names a namespace or a task (two labels of queues) instead of a queue,
+//! Chooses the partitions of a queue from which a pop claims messages. For a pop from several queues,
 //! [`super::matching_queues`] finds the queues.
 
 use crate::broker::claim::{Batch, Claim, ClaimRequest, FoundBy, claim};
@@ -27,13 +26,13 @@ const SWEEP_PAGE: usize = 256;
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
 const MAX_COUNTED_PARTITIONS: usize = 1000;
 
-/// The outcome of following a delivery hint to a partition.
+/// The outcome of a pop's attempt to read a partition.
 enum Handled {
-    /// The pop has leased the partition, or has postponed the next attempt to read it. The pop deletes any further
-    /// delivery hint that points to this partition, because one is enough.
+    /// The pop has leased the partition, or has postponed the next attempt to read it. One hint is enough to lead later
+    /// pops back to the partition, so this pop deletes any others.
     HasHint,
-    /// The pop has delivered messages without leasing the whole partition. The pop keeps any further delivery hint for
-    /// this partition, because that hint may be for later messages.
+    /// The pop has delivered messages without leasing the whole partition. The pop keeps any other hints that lead pops
+    /// to this partition, because they may be for later messages.
     Delivered,
 }
 
@@ -51,8 +50,8 @@ pub fn subscribe(group: &str) {
     }
 }
 
-/// If `e` reports a damaged or unsupported segment, logs a warning, so that the pop can continue with other partitions.
-/// Passes errors of other kinds on to the caller.
+/// Logs a warning if `e` reports that stored messages are damaged or in an unsupported format, so that the pop can
+/// continue with other partitions. Returns any other error to the caller.
 fn skip_damaged(queue: &Queue, partition: &Partition, e: Error) -> Result<()> {
     if !matches!(e.kind, ErrorKind::CorruptSegment | ErrorKind::UnsupportedSegment) {
         return Err(e);
@@ -76,18 +75,18 @@ pub struct Search<'a> {
     pub found: Vec<Batch>,
     /// Whether the group gets only each partition's newest message, or `None` until the pop has found the group.
     pub conflating: Option<bool>,
-    /// Whether the client's argument `conflation` contradicts the group's setting.
+    /// Whether the client and the group's setting disagree on delivering only each partition's newest message.
     pub conflict: bool,
     /// Whether this pop has created the queue.
     pub has_created_queue: bool,
-    /// The queue that [`Search::any`] has read.
+    /// The queue from which [`Search::any`] has popped.
     pub queue: Option<Queue>,
 }
 
 impl<'a> Search<'a> {
     /// Creates a pop that claims messages from at most `max_partitions` partitions. There is no limit if
-    /// `max_partitions` is 0 or negative. Returns `InvalidArgument` if the client asks for conflation without naming a
-    /// group, or together with `auto_ack`.
+    /// `max_partitions` is 0 or negative. Returns `InvalidArgument` if the client asks for only each partition's newest
+    /// message (`conflation`), but names no group or sets `auto_ack`.
     pub fn new(
         tables: &'a Tables,
         group: &'a str,
@@ -130,8 +129,8 @@ impl Search<'_> {
         request.messages <= 0 || request.bytes == 0 || request.is_full.get() || self.partitions == 0
     }
 
-    /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet, the
-    /// client's argument `conflation` decides.
+    /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet,
+    /// returns what the client has asked for.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
@@ -162,8 +161,8 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The concurrency limit applies only to parallel partitions. A group with the setting `conflation` reads no
-        // partition in parallel.
+        // The concurrency limit applies only to partitions that several consumers can process at once. A group that
+        // gets only each partition's newest message has one consumer per partition at a time.
         if limit == 0 || group.conflation {
             return pop(self);
         }
@@ -240,10 +239,10 @@ impl Search<'_> {
         })
     }
 
-    /// Creates the group if the client has named a partition that does not exist yet. If only a later pop created the
-    /// group, the group would miss the messages pushed in between.
+    /// Creates the group if the client has named a partition that does not exist yet. A group that starts only at a
+    /// later pop would miss the messages pushed until then.
     fn subscribe_before_creation(&self, queue: &Queue) {
-        // Only a group that starts with new messages must be created now, because its start depends on the pop's time.
+        // Only a group that skips existing messages must be created now, because its start depends on the pop's time.
         if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
             return;
         }
@@ -310,7 +309,7 @@ impl Search<'_> {
                     }
                 }
                 None => match handled.get(&hint.pid) {
-                    // The pop has already handled this partition, so delete this second hint for it.
+                    // A hint already leads later pops to this partition, so delete this second one.
                     Some(Handled::HasHint) => delivery_hints::remove_followed(tables, hint),
                     Some(Handled::Delivered) => {}
                     None => {
@@ -324,8 +323,8 @@ impl Search<'_> {
         })
     }
 
-    /// Claims messages of a parallel partition while another transaction is inserting or deleting its delivery hint.
-    /// Does nothing for an ordered partition. Returns whether this pop has claimed messages.
+    /// Claims messages while another transaction is inserting or deleting the hint that leads pops to their partition.
+    /// Does nothing unless several consumers can process the partition at once. Returns whether it claimed messages.
     fn claim_beside_other(&mut self, queue: &Queue, group: &Subscription, hint: &Hint) -> Result<bool> {
         if queue.options.parallel == Parallel::None {
             return Ok(false);
@@ -342,10 +341,9 @@ impl Search<'_> {
         }
     }
 
-    /// Claims messages of the partition that a delivery hint names. Returns `None` if the pop has neither claimed
-    /// messages nor postponed the partition's next check. After a result of `None`, the pop may read the same partition
-    /// again through another delivery hint. `skipped` counts the partitions that the pop has passed over because they
-    /// were leased (see [`delivery_hints::if_leased`]).
+    /// Claims messages of the partition that the hint `due` points to. Returns `None` if the pop has neither claimed
+    /// messages nor postponed reading the partition, and so may try it again. `skipped` counts the partitions that the
+    /// pop has passed over because they were leased (see [`delivery_hints::if_leased`]).
     fn follow_hint(
         &mut self,
         queue: &Queue,
@@ -355,7 +353,7 @@ impl Search<'_> {
     ) -> Result<Option<Handled>> {
         let hint = &due.hint;
         let Some(partition) = partition::by_pid(self.tables, hint.pid) else {
-            // Keep the delivery hint if another transaction is still creating the partition.
+            // If another transaction is still creating the partition, keep the hint, so that later pops return to it.
             if !partition::is_known(self.tables, hint.pid) {
                 delivery_hints::remove_followed(self.tables, hint);
             }
@@ -368,8 +366,8 @@ impl Search<'_> {
                 Ok(None)
             }
             Ok(Claim::Empty(committed)) => {
-                // Keep the delivery hint if the partition has uncommitted messages, because their producer may rely on
-                // this hint.
+                // If the partition has uncommitted messages, keep the hint that leads pops here, because their producer
+                // may not have written another.
                 if !self.has_uncommitted_messages(&partition, committed) {
                     delivery_hints::remove_followed(self.tables, hint);
                 }
@@ -458,7 +456,7 @@ impl Search<'_> {
     }
 
     /// Checks the queue's partitions one by one while another transaction is doing the same in [`Search::sweep`]. The
-    /// transaction that started first writes the delivery hints for messages that remain unclaimed.
+    /// transaction that began checking first makes later pops return to the partitions that still have messages.
     fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
@@ -474,8 +472,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the consumer group of this pop. If necessary, creates the group, and registers it for pops that name no
-    /// partition. Returns `None` while another transaction is creating or registering the group.
+    /// Returns the consumer group of this pop. If necessary, creates the group, and enables it to pop without naming a
+    /// partition. Returns `None` while another transaction is setting the group up.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -520,7 +518,7 @@ impl Search<'_> {
     /// would keep messages from the group's other consumers until the client commits, which can take long.
     ///
     /// Returns `None` if this transaction must subscribe the group itself, for example because no background worker is
-    /// available. Also returns `None` outside a transaction block, because the transaction then commits soon anyway.
+    /// available. Also returns `None` outside a `BEGIN` block, where the client commits too soon to need a worker.
     fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
         if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
             return None;
@@ -529,7 +527,7 @@ impl Search<'_> {
         subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered)
     }
 
-    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the key
+    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the id
     /// and last offset of each partition whose last message is dated in the future. Messages are dated in the future
     /// after the clock was set back, so the group must skip them by offset instead of by time.
     fn skipped(&self, queue: &Queue, partitions: &[Partition]) -> Vec<(i64, i64)> {
@@ -583,8 +581,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the error for a pop that sets both `conflation` and `auto_ack`. With `conflation` and `auto_ack`, a failing
-/// consumer would lose the newest message after the pop has skipped all older ones.
+/// Returns the error for a pop that asks for only each partition's newest message and also sets `auto_ack`. If the
+/// consumer of such a pop failed, it would lose the newest message after all older ones were skipped.
 fn conflation_and_auto_ack() -> Error {
     error(ErrorKind::InvalidArgument, "conflation cannot be combined with auto_ack")
 }

@@ -42,11 +42,11 @@ pub fn configure(
     Ok(options)
 }
 
-/// Wakes waiting consumers, and writes delivery hints, because the new options may make messages available earlier.
+/// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
-    // When a partition becomes parallel, consumers no longer have to wait for its current lease to end.
+    // Once several consumers may process a partition at once, they need not wait for its current lease to end.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
         delivery_hints::sweep_for_shorter_delay(tables, queue.qid);
@@ -57,7 +57,7 @@ fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     }
 }
 
-/// Records in the audit log any change to the options for approval, dead letters and retention.
+/// Records in the audit log any change to sensitive options, such as those for replay approval and retention.
 fn audit(queue: &str, old: &QueueOptions, new: &QueueOptions) {
     if let Some(changes) = old.governance_changes(new) {
         dlq_event::note("queue_configured", None, Some(queue), &serde_json::json!({"options": changes}));

@@ -1,7 +1,5 @@
-//! Creates dead letters. [`queen_core::ack::settle`] decides after which failure a message becomes a dead letter.
-//! `claim/undeliverable.rs` creates dead letters for messages that are past their deadline, or were delivered too
-//! often. The transaction that creates the dead letter also moves the consumer group's cursor past the message. If the
-//! queue's option `deadLetterTo` names another queue, a copy of the message is pushed to that queue.
+//! Creates dead letters, in the same transaction that moves the consumer group's cursor past the message.
+//! [`queen_core::ack::settle`] and `claim/undeliverable.rs` decide when a message becomes a dead letter.
 //!
 //! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`,
 //! and a payload that cannot be encrypted is redacted.
@@ -34,7 +32,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Prefix of the transaction id that a dead letter's copy gets in the `deadLetterTo` queue.
+/// Prefix of the deduplication key (`transaction_id`) of a failed message that is copied to a dead letter queue.
 const COPY_PREFIX: &str = "dead:";
 
 /// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
@@ -45,8 +43,7 @@ pub struct Failure<'a> {
     /// The reason why the message became a dead letter, such as `retries_exhausted`, `fatal`, `no_handler`,
     /// `decode_error`, `malformed_envelope`, `expired`, `max_deliveries`, or a reason that the consumer has chosen.
     pub reason: Cow<'a, str>,
-    /// The class of the failure that the consumer has reported, or `None` to derive the class from the reason and the
-    /// error text.
+    /// The kind of failure as reported by the consumer, or `None` to derive it from `reason` and `text`.
     pub class: Option<Class>,
     pub code: Option<String>,
     /// Number of earlier failures of the same message.
@@ -61,8 +58,8 @@ thread_local! {
     static COMPILED: RefCell<HashMap<String, Rc<(Rules, AllowedPaths)>>> = RefCell::default();
 }
 
-/// Parses the queue options `deadLetterRules` and `redactionAllow`. Returns `None` if the queue has neither dead letter
-/// rules nor allowed paths.
+/// Parses the queue's rules for classifying failures (`deadLetterRules`), and the payload fields that it exempts from
+/// redaction (`redactionAllow`). Returns `None` if the queue has neither option.
 pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
     if options.dead_letter_rules.is_empty() && options.redaction_allow.is_empty() {
         return None;
@@ -75,7 +72,7 @@ pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
         if known.len() >= 100 {
             known.clear();
         }
-        // Compiling the rules cannot fail, because `queen.configure` has validated them.
+        // Parsing cannot fail, because `queen.configure` has validated the queue's options.
         let rules = Rules::compile(&options.dead_letter_rules).ok()?;
         let made = Rc::new((rules, AllowedPaths::parse(&options.redaction_allow).ok()?));
         known.insert(key, made.clone());
@@ -135,8 +132,8 @@ pub fn file(
     let (error, reason) = (mask::error_text(&failure.text), mask::error_text(&failure.reason));
     let code = queen_core::classify::clean_code(&mask::mask(&code));
     let read = evidence.headers();
-    // Mask the header `traceparent` only if all headers are redacted, because masking mistakes its digits for a
-    // credential.
+    // The filter for secrets mistakes the digits of the header `traceparent` for a credential, so apply it only if the
+    // other headers are redacted, too.
     let mask_header = |text: String| if evidence.redaction == NOT_REDACTED { text } else { mask::error_text(&text) };
     let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
     let transaction_id = frame.transaction_id_text();
@@ -176,8 +173,8 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // If the message is itself the copy of a dead letter, do not push another copy to the queue `deadLetterTo`. The
-    // prefix alone does not prove that the message is a copy, because a producer can choose any transaction id.
+    // Do not copy a failed message to a dead letter queue if it is itself such a copy. Check that the broker has pushed
+    // the message, because any producer can use `COPY_PREFIX`, too.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
@@ -213,8 +210,8 @@ impl<'a> Kept<'a> {
             DeadLetterPayload::Encrypt => match seal(plain.as_deref().unwrap_or_default()) {
                 Some(sealed) => (Cow::Owned(sealed), true, ENCRYPTED),
                 None => {
-                    // Redact the payload if there is no encryption key, because the dead letter of an encrypted message
-                    // must not contain plain text.
+                    // Without an encryption key, redact the payload, because the queue's options forbid plain text in
+                    // dead letters.
                     pgrx::warning!(
                         "the payload of a dead letter was redacted, because no key is configured to encrypt it"
                     );
@@ -269,23 +266,23 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     };
     let seals = target.options.encryption_enabled && settings::key_ring().is_ok_and(|ring| !ring.is_empty());
     if target.options.encryption_enabled && !seals {
-        // The `deadLetterTo` queue is encrypted, but no key is configured. Do not forward the message, because the
-        // failing push would roll back the dead letter.
+        // Do not copy the message to an encrypted dead letter queue while no key is configured, because the push would
+        // fail and roll back the dead letter.
         pgrx::warning!(
             "a dead letter was filed but not forwarded, because the queue for dead letters is encrypted and no key is configured"
         );
         return Ok(());
     }
-    // Redact the forwarded payload if the dead letter is redacted, or if an encrypted payload would be stored as plain
-    // text.
+    // Redact the copy for the dead letter queue if the dead letter is redacted, or if an encrypted payload would be
+    // stored as plain text.
     let whole = record.redaction != REDACTED && (!secret || seals);
     let payload = match &evidence.plain {
         Some(plain) if whole => plain.as_ref().to_owned(),
         Some(plain) => redact(plain, allow),
         None => redact("", allow),
     };
-    // The forwarded message has a header with the number of attempts to process it. Count only reported failures as
-    // attempts, unless the message has reached `maxDeliveries`.
+    // The copy in the dead letter queue has a header with the number of attempts to process the message. Count only
+    // reported failures as attempts, unless the message has reached `maxDeliveries`.
     let attempts = match record.reason.as_str() {
         "max_deliveries" => record.attempts,
         _ => record.attempts.min(record.retry_count.saturating_add(1)),
@@ -318,8 +315,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates the `deadLetterTo` queue for the queue `source`. If `secret` is true, the new queue is encrypted. If
-/// `source` encrypts its dead letters, the new queue inherits its options `deadLetterPayload` and `redactionAllow`.
+/// Creates the queue that gets copies of the dead letters of `source`. If `secret` is true, the new queue is encrypted.
+/// If `source` encrypts its dead letters, the new queue inherits its options `deadLetterPayload` and `redactionAllow`.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
@@ -349,7 +346,7 @@ pub enum Replayable {
 }
 
 /// Returns the payload and the headers as the producer pushed them. If the dead letter is redacted, reads payload and
-/// headers from the original message. Returns `CorruptSegment` if the segment of the original message is damaged.
+/// headers from the original message. Returns `CorruptSegment` if the stored original message is damaged.
 pub fn replayable_payload(tables: &Tables, record: &Record) -> Result<Replayable> {
     let opener = Opener::new();
     let text_of = |bytes: &[u8]| std::str::from_utf8(bytes).unwrap_or_default().to_owned();

@@ -29,7 +29,7 @@ pub struct PayloadReader {
     opener: Opener,
     redaction: Redaction,
     may_replay: OnceCell<bool>,
-    /// The parsed option `redactionAllow` of each queue, by queue name.
+    /// The payload fields that each queue exempts from redaction (option `redactionAllow`), by queue name.
     allowed_paths: HashMap<String, AllowedPaths>,
 }
 
@@ -44,8 +44,7 @@ impl PayloadReader {
             return Ok(VisiblePayload { text, is_encrypted });
         }
         if !self.allowed_paths.contains_key(&record.queue) {
-            // Use the current value of the queue's option `redactionAllow`, not its value when the message became a
-            // dead letter.
+            // Show the fields that the queue exempts from redaction now, not those it exempted when the message failed.
             let queue = queue::find(&Tables::default(), record.tenant, &record.queue)?;
             let paths = queue.and_then(|queue| AllowedPaths::parse(&queue.options.redaction_allow).ok());
             self.allowed_paths.insert(record.queue.clone(), paths.unwrap_or_default());

@@ -1,5 +1,5 @@
 //! Counts the messages of a queue by state, for the whole queue and for its consumer groups. A message is **settled**
-//! for a group when the group has completed it, or when it has become a dead letter of the group.
+//! for a group when the group has processed it successfully, or it has failed for the last time.
 
 use crate::broker::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::error::Result;
@@ -15,17 +15,17 @@ use std::collections::BTreeSet;
 pub struct Depth {
     pub partitions: i64,
     pub messages: i64,
-    /// Number of messages that are neither settled nor leased.
+    /// Number of messages that still have to be processed and are not leased.
     pub pending: i64,
     pub processing: i64,
     pub oldest_pending_at: Option<i64>,
     pub partitions_with_lag: i64,
-    /// Number of messages that are not settled, which is `pending` plus `processing`.
+    /// Number of messages that consumers have not finished, which is `pending` plus `processing`.
     pub total_lag: i64,
     pub oldest_unsettled_at: Option<i64>,
     pub leases: BTreeSet<u128>,
     pub leased_partitions: i64,
-    /// Number of messages that were settled since the partitions were created.
+    /// Number of messages that consumers have finished since the partitions were created.
     pub settled: i64,
     pub partitions_pending: i64,
     pub partitions_with_messages: i64,

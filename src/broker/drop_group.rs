@@ -47,10 +47,10 @@ pub fn drop_group(
     Ok(drop_locked(tables, &groups, remains))
 }
 
-/// Deletes the cursors and delivery hints of `groups`, which have the same name but belong to different queues. The
-/// caller has called [`subscription::lock_group`] for each group.
+/// Deletes the progress of `groups`, which have the same name but belong to different queues. The caller has called
+/// [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
-    // To avoid deadlocks, handle ordered partitions before parallel ones, as acknowledgments do.
+    // To avoid deadlocks, lock in the same order as acknowledgments do: partitions that are consumed in parallel last.
     let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
@@ -94,8 +94,8 @@ fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     }
 }
 
-/// Deletes these consumer groups' cursors and `delivery` rows in parallel partitions, and returns the number of
-/// cursors. To avoid deadlocks, locks the cursors sorted by group name and by the partition's `pid`.
+/// Deletes these groups' progress and leases in partitions that are consumed in parallel, and returns the number of
+/// deleted cursors. To avoid deadlocks, locks the cursors in order of group name and numeric partition id.
 pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut cursors = Vec::new();
     for group in groups {
@@ -139,8 +139,9 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 /// this function reads cursors without locking them.
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
-        // Pops replace delivery hints that are over a second old, so a hint from before `since` shows that the group is
-        // idle. In a parallel partition, an old hint can outlive its messages, so check the messages themselves.
+        // Pops renew the hints that lead them to partitions once these are a second old, so a hint from before `since`
+        // shows that the group is idle. If a partition is consumed in parallel, the hint that leads to it can outlive
+        // its messages, so check the messages themselves.
         return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
@@ -164,8 +165,8 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 
 /// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
 /// Writes the time to the column `not_before`, because the next pop or acknowledgment of the group clears this column.
-/// Only groups that always pop by partition name need this function: for other groups, the oldest delivery hint shows
-/// the waiting time.
+/// Only groups that always pop by partition name need this function: other groups find messages through delivery hints,
+/// whose age is the waiting time.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
@@ -183,7 +184,8 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
 /// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
     let has_popped_in_parallel = |pid| {
-        // A parallel partition's cursor stores no time, so a group that pops only by partition name counts as active.
+        // The time of a pop is not stored for partitions that are consumed in parallel, so assume that a group is
+        // active if it pops only by partition name.
         !group.registered
             || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
                 received.unsettled.iter().any(|delivery| delivery.due_at > since)
@@ -202,8 +204,8 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
             }
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
-                // The group is active, because a pop or acknowledgment has cleared the time that
-                // `note_waiting_messages` stored.
+                // The group is active, because a pop or acknowledgment has cleared the timestamp that an earlier check
+                // for idle groups left in the cursor (`note_waiting_messages`).
                 None if !group.registered && is_behind(tables, &cursor) => true,
                 None => {
                     segment::at_or_before(tables, pid, cursor.committed).is_some_and(|head| head.created_at > since)

@@ -34,7 +34,7 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
 /// and push messages also lock the partitions last.
 fn drop_locked(tables: &Tables, queue: &Queue) {
     // Delete dead letters before locking partitions, because a replay also locks the dead letter before the partition.
-    // The second `purge` deletes the dead letters that other transactions have created since the first one.
+    // Dead letters that other transactions create in the meantime are deleted at the end of this function.
     let mut records = dead_letter::purge(queue.tenant, &queue.name, None);
     subscription::lock_all_groups(queue.qid);
     queues_changed();
@@ -68,8 +68,8 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
         ],
     );
     records += dead_letter::purge(queue.tenant, &queue.name, None);
-    // Record the options for approval, dead letters and retention in the audit log, because dropping and recreating a
-    // queue resets them.
+    // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and
+    // recreating a queue resets them.
     let governance = queue.options.governance_changes(&QueueOptions::configured_default());
     dlq_event::note(
         "queue_dropped",

@@ -1,4 +1,5 @@
-//! Finds messages by transaction id, equally fast in small and in large partitions.
+//! Finds messages by their transaction id, the text by which queen recognises a repeated push. A search is equally fast
+//! in small and in large partitions.
 
 use crate::error::Result;
 use crate::pg::clock;
@@ -7,12 +8,12 @@ use crate::tables::{segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::{Frame, transaction_hash};
 
-/// A message id contains a timestamp, and a search by id reads the messages stored up to this many microseconds later.
-/// The table `transaction_id` indexes the messages stored more than 10 ms after their id's timestamp, and all
-/// transaction ids that producers have chosen.
+/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id.
+/// Messages that were stored more than 10 ms after their id's timestamp are found through the lookup table
+/// `transaction_id`, as are messages that their producer has named.
 const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
 
-/// Returns whether the timestamp in a message's id is close enough to `created_at` to find the message by time alone.
+/// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
 pub fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
     id::unix_micros(message_id)
         .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))

@@ -18,18 +18,18 @@ const LIMITS: [i64; 5] = [1_000_000, 10_000_000, 60_000_000, 600_000_000, 3_600_
 pub struct GroupLag {
     /// The consumer group, or `None` if the queue has no group. In a queue without a group, all messages are pending.
     pub group: Option<Subscription>,
-    /// Number of messages that are neither settled nor leased.
+    /// Number of messages that the group still has to process, excluding leased ones.
     pub pending: i64,
     /// Number of leased messages.
     pub processing: i64,
     pub oldest_unsettled_at: Option<i64>,
-    /// A histogram that counts partitions by the age of their oldest unsettled message. `distribution[0]` is the number
-    /// of partitions without unsettled messages. [`LIMITS`] contains the boundaries between the histogram's other
-    /// buckets.
+    /// A histogram that counts partitions by the age of the oldest message that the group still has to process.
+    /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the
+    /// boundaries between the histogram's other buckets.
     pub distribution: [i64; LIMITS.len() + 2],
-    /// The partitions that [`GroupLag::worst`] returns, sorted by the time of their oldest unsettled message.
-    /// Partitions without unsettled messages come last, beginning with the most recently written one. The partition
-    /// with the least lag is at the top of the heap, and is removed when the heap is full.
+    /// The partitions in which the group is furthest behind in time. Partitions without lag come last, beginning with
+    /// the most recently written one. The partition with the least lag is at the top of the heap, and is removed when
+    /// the heap is full.
     worst: BinaryHeap<(i64, Reverse<Option<i64>>, i64, u128)>,
 }
 
@@ -39,7 +39,7 @@ impl GroupLag {
         GroupLag { group, pending: 0, processing: 0, oldest_unsettled_at: None, distribution, worst }
     }
 
-    /// Returns the ids of the partitions with the oldest unsettled messages.
+    /// Returns the ids of the partitions with the oldest messages that the group still has to process.
     pub fn worst(self) -> Vec<u128> {
         self.worst.into_sorted_vec().into_iter().map(|(_, _, _, id)| id).collect()
     }

@@ -1,9 +1,9 @@
-//! Remembers in which kind of partitions this session has last leased messages. Most consumers acknowledge through the
-//! session that has popped, which then does not have to search all kinds of partitions for the lease.
+//! Remembers where the messages of this session's last lease came from. Most consumers pop and acknowledge in the same
+//! session, so remembering the last lease usually saves a search.
 
 use std::cell::Cell;
 
-/// The partitions to which the messages of a lease belonged when they were popped.
+/// The partitions from which the messages of a lease were popped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LeasedFrom {
     OneOrdered {
@@ -11,7 +11,7 @@ pub enum LeasedFrom {
         pid: i64,
     },
     OnlyParallel,
-    /// The lease may contain messages of any partitions.
+    /// The lease's partitions are not known, and must be looked up.
     Any,
 }
 

@@ -81,8 +81,8 @@ pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>)
     }
     match with_message.as_slice() {
         [(partition_id, group)] => settle_one(tables, tenant, *partition_id, group, Some(lease), ack),
-        // No leased message has this transaction id, so the acknowledgment fails. Try the acknowledgment in each
-        // partition of the lease only to find the most helpful error text for the client.
+        // No leased message has this transaction id, so the acknowledgment fails. Each partition of the lease will
+        // refuse the acknowledgment, but try them all to find the most helpful error text.
         [] => {
             let helpfulness = |result: &AckResult| match result.error {
                 Some(INVALID_LEASE) => 0,
@@ -145,7 +145,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
             }
         }
     }
-    // To avoid deadlocks, lock the cursors of all leases sorted by group name, then by the partition's `pid`.
+    // To avoid deadlocks, lock the cursors of all leases sorted by group name, then by the partition's primary key.
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {

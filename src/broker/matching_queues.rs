@@ -45,8 +45,8 @@ thread_local! {
 
 fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     let generation = list_generation();
-    // Creating a queue makes the cached list of queues outdated. Look for a new queue in the table itself, because a
-    // commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
+    // The cached list of queues is outdated as soon as any session creates a queue. Look for a new queue in the table
+    // itself, because a commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
     let newest_qid = queue::newest(tables);
     CACHE.with_borrow(|cache| {
         let current = cache.generation == generation && cache.newest_qid == newest_qid;
@@ -93,7 +93,7 @@ impl Search<'_> {
     }
 
     /// Claims messages from the queues in `members` in order, until the pop has enough messages. Skips queues in which
-    /// the consumer group has no delivery hint.
+    /// the consumer group is known to have nothing to read.
     fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)]) -> Result<()> {
         while let Some((_, next)) = members.first()
             && !self.is_complete()

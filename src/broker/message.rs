@@ -19,8 +19,8 @@ pub fn new_message_ids(at: i64, n: u64) -> u128 {
 /// Returns the id for a scheduled message that will be stored at the time `at`. The id contains the time `at`, because
 /// searches find a message by the time in its id.
 pub fn new_message_id_at(at: i64) -> u128 {
-    // Use a new generator, because `IDS` never goes backwards: after one id with a future time, its later ids would
-    // have that time, too.
+    // Do not use the session's id generator: it never goes backwards, so after one id with a future time, its later ids
+    // would have that time, too.
     IdGenerator::new().reserve(clock::to_unix(at), 1)
 }
 
@@ -29,9 +29,9 @@ pub struct Push<'a> {
     pub queue: Cow<'a, str>,
     pub partition: Cow<'a, str>,
     pub payload: Cow<'a, str>,
-    /// The transaction id that the producer has chosen, or `None` if the message id is also the transaction id.
+    /// The producer's name for the message, by which queen recognises a repeated push. Defaults to the message id.
     pub transaction_id: Option<Cow<'a, str>>,
-    /// How long the transaction id must stay unique, or `None` to use the queue's deduplication window.
+    /// How long a repeated push counts as a duplicate, or `None` to use the queue's deduplication window.
     pub unique_until: Option<UniqueUntil>,
     pub trace_id: Option<u128>,
     pub headers: Option<Cow<'a, str>>,
@@ -40,7 +40,7 @@ pub struct Push<'a> {
     pub by_broker: bool,
     /// The interface (SQL or the HTTP API) that determines the default options if this push creates the queue.
     pub interface: Interface,
-    /// The message id, or `None` to let the append assign ids in the order of the offsets.
+    /// The message id, or `None` to assign one when the message is stored, so that ids ascend with offsets.
     pub id: Option<u128>,
 }
 
@@ -75,18 +75,18 @@ impl<'a> Push<'a> {
     }
 }
 
-/// How long a message's transaction id must stay unique.
+/// How long a repeated push of a message counts as a duplicate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum UniqueUntil {
-    /// The transaction id cannot be used again until all consumer groups have completed the message, or the message is
-    /// a dead letter.
+    /// A repeated push is a duplicate until each consumer group has processed the original or made it a dead letter.
     Settled,
-    /// The transaction id cannot be used again until a consumer has got the message.
+    /// A repeated push is a duplicate until a consumer has got the original message.
     Started,
 }
 
-/// Whether the appending transaction is running, preparing or committing. Only a committing transaction also stores the
-/// messages of other sessions, because they must wait until it ends.
+/// Whether the appending transaction is running, preparing or committing. A transaction can also store the messages of
+/// sessions that are waiting to push to the same partition. It does this work for other sessions only while committing,
+/// because they must wait until it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TransactionPhase {
     /// The transaction is running, and may continue for a long time.

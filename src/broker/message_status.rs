@@ -13,7 +13,7 @@ use crate::tables::{cursor, dead_letter};
 pub enum MessageStatus {
     Pending,
     Processing,
-    /// All consumer groups have completed the message. The default group `__QUEUE_MODE__` is ignored if the queue also
+    /// All consumer groups have processed the message. The default group `__QUEUE_MODE__` is ignored if the queue also
     /// has named groups.
     Completed,
     DeadLetter,
@@ -37,12 +37,12 @@ pub struct PartitionProgress<'t> {
     tables: &'t Tables,
     partition_id: u128,
     pub has_dead_letters: bool,
-    /// All messages up to this offset are completed, except those in `unsettled`. The offset is -1 if no message is
-    /// completed.
+    /// Consumers have processed all messages up to this offset, except those in the field `unsettled`. The offset is -1
+    /// if they have processed no message.
     completed: i64,
     /// For each lease: the offset before its first message, and the offset of its last message.
     leased: Vec<(i64, i64)>,
-    /// The inclusive offset ranges of unfinished messages in a parallel partition, which may lie before `completed`.
+    /// The inclusive offset ranges of messages that are still unprocessed, although later ones may be done.
     unsettled: Vec<(i64, i64)>,
 }
 

@@ -32,7 +32,8 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     }
 }
 
-/// Returns the end time of `queen.wait` for a group that can pop from any partition, or `None` if it is after `upto`.
+/// Returns when `queen.wait` should tell a consumer to pop, or `None` if that is later than the time `upto`. The
+/// consumer's group must already have subscribed to all partitions of the queue.
 pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, upto: i64) -> NextDelivery {
     if group.paused {
         return None;
@@ -40,8 +41,8 @@ pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, up
     skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), upto)
 }
 
-/// Returns the end time of `queen.wait` for a group that is new, or has only popped by partition name. The wait ends
-/// now if the queue has messages.
+/// Returns when `queen.wait` should tell a consumer to pop, if its group is new or has only popped by partition name.
+/// The wait ends now if the queue has messages.
 pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
 }
@@ -86,11 +87,11 @@ impl Limits {
     }
 }
 
-/// Selects whether [`of_existing_group`] also looks for future redeliveries in a parallel partition.
+/// Which redeliveries [`of_existing_group`] looks for in a partition that a group's consumers process in parallel.
 #[derive(Clone, Copy)]
 enum Redeliveries {
     All,
-    /// Only redeliveries that are due now, because the caller finds later ones by their delivery hints.
+    /// Only redeliveries that are due now, because the caller looks up later ones for all partitions at once.
     Due,
 }
 
@@ -159,12 +160,12 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
 /// Polling is necessary because a rollback wakes no consumers.
 const RECHECK: i64 = 1_000_000;
-/// Interval at which a waiting consumer checks a busy parallel partition, in microseconds. A partition is busy while
-/// another transaction seeks in it, or changes messages that are due for redelivery.
+/// Interval at which a waiting consumer checks a busy partition that its group processes in parallel, in microseconds.
+/// A partition is busy while another transaction moves the group's position, or changes messages due for redelivery.
 const IN_USE_RECHECK: i64 = 50_000;
 
-/// Postpones the time of the next pop (`next`) if other consumers hold all messages that seem to be available now. A
-/// due delivery hint does not prove that messages are available, because the hint stays while they are being processed.
+/// Postpones the time of the next pop if the messages that seem to be available are all in use by other consumers. The
+/// rows that tell pops where to look for messages (delivery hints) stay while the messages are being processed.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {
@@ -176,7 +177,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     }
     let mut earliest: Option<i64> = None;
     let mut leased = 0;
-    // Check each parallel partition once. Completed leases can leave thousands of delivery hints for one partition.
+    // If consumers process a partition in parallel, check it only once, because their past leases can leave thousands
+    // of rows that point to it.
     let mut checked_parallel = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
@@ -191,10 +193,10 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
         let next = match partition {
             Some(_) if let Some(end) = limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) => Some(end),
             Some(partition) => of_existing_group(tables, queue, &partition, group, now, Redeliveries::Due)?,
-            // Another transaction is inserting this delivery hint, and its commit wakes waiting consumers if messages
+            // Ignore another transaction's uncommitted row, because the commit wakes waiting consumers if messages
             // become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // Another transaction is checking all partitions of the queue, but pops can claim messages meanwhile.
+            // Another transaction is searching all partitions of the queue for messages, which does not block pops.
             None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
@@ -212,8 +214,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             None if due.in_progress.is_some() || cursor::is_being_changed(tables, group.gid, hint.pid) => {
                 Some(now + RECHECK)
             }
-            // Check at most `MAX_SKIPPED` leased partitions, and then tell the client to pop. A pop hides any further
-            // leased partitions from this check until their leases end.
+            // To limit the work, tell the client to pop after `MAX_SKIPPED` partitions have turned out to be leased.
+            // The pop marks the other leased partitions, so that waiting consumers skip them until their leases end.
             None if leased == MAX_SKIPPED => Some(now),
             None => {
                 leased += 1;
@@ -231,7 +233,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     if earliest.is_some_and(|earliest| earliest <= now) {
         return earliest;
     }
-    // Read the future delivery hints last, because another pop may be moving a due hint into the future.
+    // Look up future delivery times last, so as not to miss a partition that another pop is postponing right now.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
 }

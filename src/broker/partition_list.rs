@@ -12,16 +12,16 @@ use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
-/// Maximum number of cursors that [`PartitionList`] reads to find the partitions that a group has popped by name.
-/// Beyond this number of cursors, the list reads all partitions of the queue instead.
+/// Maximum number of cursors that [`PartitionList`] reads to find the partitions that a group has popped by name. If
+/// the group has more cursors, all partitions of the queue are read instead.
 const MAX_CURSORS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sort {
     Name,
     LastWrite,
-    /// The partition with the oldest unsettled message comes first. This sort order omits partitions without unsettled
-    /// messages.
+    /// The partition with the oldest unprocessed message comes first. Sorting by lag omits partitions whose messages
+    /// are all processed.
     Lag,
 }
 

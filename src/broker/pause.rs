@@ -92,8 +92,8 @@ pub fn clear_failures() {
 /// Pauses groups that have too many dead letters with the same cause, when the transaction is about to commit.
 ///
 /// Only one transaction at a time counts a group's dead letters, because concurrent transactions would miss each
-/// other's rows. The counting happens just before the commit, because a transaction could deadlock if it locked a
-/// cursor while holding the lock for counting.
+/// other's rows. Dead letters are counted just before the commit, because counting takes a lock, and locking a group's
+/// cursor afterwards could deadlock.
 pub fn pause_failing_groups(tables: &Tables) {
     let mut failures = FAILURES.with_borrow_mut(std::mem::take);
     failures.sort_by_key(|failure| failure.group.gid);

@@ -12,7 +12,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// Number of message ids that a transaction reserves at once for a partition, so that a segment's ids are consecutive.
+/// Number of message ids reserved at once for a partition, so that messages stored together get consecutive ids.
 const RESERVED_IDS: u64 = 1 << 20;
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ thread_local! {
 /// The result of [`add`], with the id of the message.
 pub enum Added {
     Queued(u128),
-    /// This transaction has already pushed a message with the same transaction id.
+    /// The push is a duplicate of an earlier push in this transaction.
     Duplicate(u128),
 }
 
@@ -108,8 +108,8 @@ pub fn keep(level: i32) {
 /// savepoint.
 pub fn discard(level: i32) {
     // Forget the offsets that this transaction has appended, because the rollback has unlocked their partitions for
-    // other producers. After a rollback to a savepoint, a transaction may store two messages with the same transaction
-    // id in a queue without a deduplication window.
+    // other producers. In a queue without a deduplication window, a push after the rollback may therefore not be
+    // recognised as a duplicate of one before the savepoint.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
         // Pushes that were made before the savepoint, but appended after it, become pending again.
@@ -163,8 +163,8 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     Ok(results.iter().filter(|r| !r.duplicate).count() as i64)
 }
 
-/// Counts duplicate pushes in the statistics of their queues. Clients are not told about these duplicates, because
-/// their pushes have already returned.
+/// Counts duplicate pushes in the statistics of their queues. A client is not told about a duplicate that is detected
+/// after its push has returned.
 pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]) -> Result<()> {
     let mut duplicates: HashMap<(u128, &str), i64> = HashMap::new();
     for (push, result) in pushes.iter().zip(results) {

@@ -1,5 +1,5 @@
-//! Computes the progress of consumer groups in a partition. A message is **settled** for a group when the group has
-//! completed it, or when it has become a dead letter of the group.
+//! Computes the progress of consumer groups in a partition. A message is **settled** for a group when the group is done
+//! with it: a consumer has processed it, or it has become a dead letter of the group.
 
 use crate::error::Result;
 use crate::pg::clock;
@@ -13,7 +13,7 @@ use crate::tables::subscription::{BEGINNING, QUEUE_MODE, Subscription};
 use crate::tables::{cursor, parallel_cursor, segment};
 use queen_core::ack::Lease;
 
-/// Returns the offset after which a group without a cursor starts to read the partition.
+/// Returns the offset after which a group starts when it reads the partition for the first time.
 pub fn start_of(tables: &Tables, group: &Subscription, partition: &Partition) -> Result<i64> {
     let log_start = segment::trimmed(tables, partition.pid) + 1;
     if group.start_at == BEGINNING || partition.created_at > group.start_at {
@@ -55,8 +55,8 @@ impl StoredRange {
         }
     }
 
-    /// Returns the time at which the oldest unsettled message of the group was stored. Returns `None` if the group has
-    /// settled all messages.
+    /// Returns the storage time of the oldest message that the group still has to process, or `None` if the group has
+    /// caught up.
     pub fn oldest_unsettled_at(&mut self, tables: &Tables, progress: &GroupProgress) -> Option<i64> {
         if progress.settled < self.last { self.stored_at(tables, progress.settled + 1) } else { None }
     }
@@ -64,12 +64,12 @@ impl StoredRange {
 
 #[derive(Clone)]
 pub struct GroupProgress {
-    /// The group has settled all messages up to this offset. In a parallel partition, the group may also have settled
-    /// later messages.
+    /// The group is done with all messages up to this offset. Consumers that process a partition in parallel may also
+    /// be done with some later messages.
     pub settled: i64,
-    /// Offset of the first message that is neither settled nor leased, or the partition's next offset if there is none.
+    /// Offset of the first message that waits for a consumer, or the partition's next offset if there is none.
     pub first_pending: i64,
-    /// Number of messages that are neither settled nor leased.
+    /// Number of messages that the group still has to process, excluding leased ones.
     pub pending: i64,
     /// Number of leased messages.
     pub processing: i64,
@@ -147,40 +147,40 @@ impl GroupProgress {
     }
 }
 
-/// The value of [`Delivery::due_at`] for messages of an uncommitted pop, which become available if that pop rolls back.
+/// A special value of [`Delivery::due_at`]: the messages become available only if their uncommitted pop rolls back.
 pub const MAY_ROLL_BACK: i64 = i64::MAX;
 
 #[derive(Default)]
 pub struct ReceivedMessages {
     /// Offset of the last message that the group has received.
     pub upto: i64,
-    /// The messages up to `upto` that are not settled, including messages that running transactions have received.
+    /// The messages that the group has popped but is not done with, including those of uncommitted pops.
     pub unsettled: Vec<Delivery>,
 }
 
 impl ReceivedMessages {
-    /// Reads which messages of a partition a group has received. Returns `None` if the partition is ordered, or if the
-    /// group has not read it yet.
+    /// Reads which messages of a partition a group has received. Returns `None` unless the group's consumers have begun
+    /// to process the partition in parallel.
     pub fn read(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let mut received = Self::of_cursor(tables, gid, pid)?;
         received.unsettled.splice(..0, delivery::of_partition(tables, gid, pid));
         Some(received)
     }
 
-    /// Reads the received messages like [`Self::read`], but skips the table `delivery`, which can have millions of
-    /// rows. The field `unsettled` then has only the messages of pops that are uncommitted or rolled back.
+    /// Works like [`Self::read`], but skips the table `delivery`, which can list millions of popped messages. In the
+    /// result, the field `unsettled` has only the messages of pops that are uncommitted or rolled back.
     pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
         let unsettled = next.taken.iter().map(|taken| {
-            // If `taken.row == next.row`, the pop of these messages was rolled back, so they are available now.
+            // If the pop of these messages was rolled back (`taken.row == next.row`), they are available now.
             let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
             Delivery::new(gid, pid, due_at, taken.first, taken.last)
         });
         Some(ReceivedMessages { upto: received.upto, unsettled: unsettled.collect() })
     }
 
-    /// Returns the offset up to which the group has settled all messages.
+    /// Returns the offset up to which the group is done with all messages.
     pub fn settled(&self) -> i64 {
         self.unsettled.iter().map(|delivery| delivery.first - 1).fold(self.upto, i64::min)
     }

@@ -30,8 +30,8 @@ pub struct Deferred {
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
-        // A message without a transaction id needs no duplicate check, so a cached lookup of the queue is enough. The
-        // cache may miss a queue created in the last second, but the append looks the queue up again.
+        // A message that its producer has not named needs no duplicate check, so a cached lookup of the queue is
+        // enough. The cache may miss a queue created in the last second, but the append looks the queue up again.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
     if let Some(queue) = queue {
@@ -48,8 +48,8 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
                 None => find_message::duplicate(tables, partition.pid, transaction_id, clock::now() - window)?,
             }
         {
-            // Keep the new message in memory until the commit, although it is a duplicate now. If a consumer gets the
-            // original message before the commit, the new message is no longer a duplicate, and must be stored.
+            // Keep the duplicate in memory, and check it again at the commit. If a consumer gets the original message
+            // before the commit, the new message is no longer a duplicate, and must be stored.
             if push.unique_until == Some(UniqueUntil::Started) {
                 pending::add(pending::owned(push), nest_level());
             }
@@ -131,7 +131,7 @@ pub fn check_size(name: &str, json: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns an error if the headers contain an invalid deadline.
+/// Returns an error if a message's headers contain an invalid deadline for its delivery.
 pub fn check_deadline(headers: Option<&str>) -> Result<()> {
     match headers.map(|headers| deadline::from_headers(headers.as_bytes())) {
         Some(Err(e)) => Err(Error::from(e)),

@@ -1,5 +1,16 @@
 //! Replays dead letters: pushes the message of a dead letter to a queue again. This module serves both replay plans and
 //! the replay or repair of a single dead letter.
+//!
+//! Who may replay:
+//! - In SQL, the roles `queen_operator`, `queen_admin` and `queen_sidecar` may replay and approve replays. The `GRANT`
+//!   statements are in `sql/functions/`: see `dlq_move_v1.sql`, `dlq_repair.sql`, `dlq_plan.sql`, `dlq_approve.sql` and
+//!   `dlq_run.sql`. `sql/00-guard-and-roles.sql` makes `queen_admin` a member of `queen_operator`.
+//! - Over HTTP, replaying and approving need the access level `ReadWrite`, which tokens with the role `read-write` or
+//!   `admin` have (`sidecar/src/auth/roles.rs`). With `JWT_ENABLED` off, the default, the sidecar asks for no token.
+//! - If the dead letter's queue has the option `requireApproval`, even an admin needs an approved replay plan that
+//!   contains the dead letter ([`check_approval`]). The author of a plan cannot approve it
+//!   (`crates/queen-core/src/replay_plan/mod.rs`). queen tells people apart by the setting `queen.actor` or, if it is
+//!   not set, by their PostgreSQL login.
 
 use crate::broker::append::append;
 use crate::broker::dead_letter::{Replayable, replayable_payload};
@@ -23,7 +34,7 @@ pub struct Destination<'a> {
 }
 
 impl Destination<'_> {
-    /// Checks the names of queue and partition. Must be called before the caller locks rows.
+    /// Checks the names of the destination's queue and partition, which a replay must do before it locks rows.
     pub fn check(&self) -> Result<()> {
         if let Some(queue) = self.queue {
             names::check_queue(queue)?;
@@ -81,9 +92,9 @@ impl Replayed {
     }
 }
 
-/// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The approval
-/// must come from an active replay plan with the same destination and payload. Returns `ApprovalRequired` if the queue
-/// requires an approval, and no replay plan has approved this replay.
+/// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The dead letter
+/// must be in an approved, unexpired and unfinished replay plan with this replay's destination and payload. Returns
+/// `ApprovalRequired` if the queue requires an approval, and no replay plan has approved this replay.
 fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
     let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
     let queue = queue::find(tables, record.tenant, &record.queue)?;
@@ -115,11 +126,11 @@ pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&s
     Ok(replayed)
 }
 
-/// Appends the message of a dead letter, which the caller has locked, to a queue. The appended message has the
-/// transaction id `dlq:<id of the dead letter>`, or `repair:<new uuid>` if the caller has replaced the payload. If the
-/// partition already has a message with the same transaction id, appends nothing, unless the queue's deduplication is
-/// off. Returns `None` if the dead letter is redacted and the original message was deleted. Returns `ApprovalRequired`
-/// if the replay needs an approval and has none, and `EncryptionUnavailable` if an encryption key is missing.
+/// Appends the message of a dead letter, which the caller has locked, to a queue. For deduplication, the message gets
+/// the transaction id `dlq:<id of the dead letter>`, or `repair:<new uuid>` if the caller has replaced the payload. If
+/// the destination queue has deduplication on, and the partition still has a message with that id, appends nothing.
+/// Returns `None` if the dead letter is redacted and the original message was deleted. Returns `ApprovalRequired` if
+/// the replay needs an approval and has none, and `EncryptionUnavailable` if an encryption key is missing.
 pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
     let tables = Tables::default();
     check_approval(&tables, record, to, repaired)?;

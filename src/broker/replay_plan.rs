@@ -1,5 +1,5 @@
 //! Runs replay plans, which replay many dead letters in batches, and repairs single dead letters.
-//! [`queen_core::replay_plan`] contains the rules of replay plans.
+//! [`queen_core::replay_plan`] defines the states of a replay plan, and the steps that each state allows.
 
 use crate::broker::replay::{Destination, replay_and_keep};
 use crate::error::{ErrorKind, Result, error};
@@ -104,8 +104,8 @@ pub fn end_expired_plans(tenant: Option<u128>) {
     }
 }
 
-/// Replays the next batch of a replay plan, or checks how its first trial messages (the canary) have fared. Returns the
-/// number of attempted replays.
+/// Replays the next batch of a replay plan. If the plan has stopped after its first few trial messages, checks instead
+/// whether it may continue. Returns the number of attempted replays.
 fn run_batch(mut plan: Plan) -> i32 {
     let now = clock::now();
     let actor = plan.started_by.clone().unwrap_or_default();

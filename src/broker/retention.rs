@@ -1,5 +1,5 @@
-//! Retention: deletes the oldest messages of partitions according to the options of their queue. Retention deletes only
-//! whole segments.
+//! Retention: deletes the oldest messages of partitions according to the options of their queue. Messages that share a
+//! table row (a segment) are only deleted together.
 //!
 //! Also drops empty partitions, so that they do not pile up in queues with a partition per customer or job. If a client
 //! pushes to a dropped partition, the push creates a partition with the same name and a new id.
@@ -21,7 +21,7 @@ use queen_core::id;
 use queen_core::segment::transaction_hash;
 use std::cell::LazyCell;
 
-/// Maximum number of segments that one call of [`trim`] deletes from a partition.
+/// Maximum number of segments (rows of stored messages) that one call of [`trim`] deletes from a partition.
 const MAX_SEGMENTS: usize = 10_000;
 
 #[derive(Default)]
@@ -82,7 +82,7 @@ pub fn apply(
     Ok(None)
 }
 
-/// Returns the offset up to which all consumer groups have settled a partition's messages. Returns `None` if no group
+/// Returns the offset up to which all consumer groups are done with a partition's messages. Returns `None` if no group
 /// reads the partition.
 fn passed_by_all(
     tables: &Tables,
@@ -110,8 +110,8 @@ fn passed_by_all(
     Ok(lowest)
 }
 
-/// Returns the offset of a parallel partition's first message whose lease or retry pause ends after the time `since`.
-/// Returns `None` if there is no such message.
+/// Returns the offset of the first message that is leased, or waits for a retry, beyond the time `since`. Considers
+/// only groups whose consumers process the partition in parallel. Returns `None` if there is no such message.
 fn first_in_use(
     tables: &Tables,
     queue: &Queue,
@@ -180,8 +180,8 @@ fn trim(
     }
     for base in ends {
         let Some(stored) = segment::holding(tables, partition.pid, base) else { continue };
-        // The transaction ids in a damaged segment cannot be read, so their rows in the table `transaction_id` stay,
-        // which is harmless.
+        // Damaged messages cannot be read, so their entries in the lookup table `transaction_id` stay, which is
+        // harmless.
         if let Ok(parsed) = stored.parse() {
             for i in 0..parsed.len() {
                 let offset = stored.base + i as i64;

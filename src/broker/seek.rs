@@ -27,8 +27,8 @@ pub enum Target {
 
 /// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In each
 /// partition in which the group is moved, ends the group's leases, and resets the delivery counts and failure counts of
-/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors first in ordered
-/// partitions and then in parallel ones, each sorted by the partition's `pid`.
+/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors in the order of
+/// the partitions' primary keys, but leaves partitions that consumers process in parallel until last.
 ///
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
@@ -60,8 +60,8 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     moved
 }
 
-/// Returns the keys of the queue's committed partitions in ascending order. Writes a delivery hint for each uncommitted
-/// partition, so that the group finds its messages later.
+/// Returns the sorted primary keys of the queue's partitions whose creation has committed. Marks partitions that are
+/// still being created, so that the group's pops look for messages there later.
 fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) -> Vec<i64> {
     let (mut pids, mut after) = (Vec::new(), 0);
     loop {
@@ -83,9 +83,9 @@ fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) ->
 pub struct Effect {
     /// Number of partitions in which [`seek`] would change which messages the group gets.
     pub partitions: i64,
-    /// Number of settled messages that the group would get again after [`seek`].
+    /// Number of messages that the group is done with, but would get again after [`seek`].
     pub again: i64,
-    /// Number of unsettled messages that the group would no longer get after [`seek`].
+    /// Number of messages that the group still has to process, but would skip after [`seek`].
     pub skipped: i64,
 }
 
@@ -121,7 +121,7 @@ pub fn preview(
     Ok(effect)
 }
 
-/// Returns the first and the last offset of each range of messages that the group has not settled.
+/// Returns the first and the last offset of each range of messages that the group still has to process.
 fn unsettled(
     tables: &Tables,
     group: &Subscription,
@@ -140,7 +140,7 @@ fn unsettled(
     Ok(vec![(committed + 1, stored.last)])
 }
 
-/// Returns the offset of the group's last settled message if [`seek`] moves the group to `target`.
+/// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
 fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
     let (trimmed, end) = (stored.first - 1, stored.last);
     match target {
@@ -152,7 +152,7 @@ fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRan
 fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
     let mut parallel = Vec::new();
     for &pid in pids {
-        // Lock the cursor first, because a concurrent pop may be switching the group to parallel delivery here.
+        // Lock the cursor first, because a concurrent pop may be opening the partition to several consumers at once.
         let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
         if parallel_cursor::newest(tables, group.gid, pid).is_some() {
             if let LockedCursor::Missing = locked {

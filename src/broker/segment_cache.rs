@@ -1,6 +1,6 @@
-//! Caches partly delivered segments, so that this backend's next pop does not read and decompress them again. After a
-//! rollback, [`clear`] must empty the cache. A stale cache could deliver rolled-back messages, because a new segment
-//! can have the same offsets and time as a rolled-back one.
+//! Caches segments (table rows of consecutive messages) that a pop has delivered only in part, so that this backend's
+//! next pop does not read and decompress them again. After a rollback, [`clear`] must empty the cache. A stale cache
+//! could deliver rolled-back messages, because a new segment can have the same offsets and time as a rolled-back one.
 
 use crate::error::Result;
 use crate::tables::segment::{Head, Stored};
@@ -47,8 +47,8 @@ impl ClaimedSegment {
         }
     }
 
-    /// Returns an upper bound for the total [`size`] of the segment's messages. `raw` is the value that
-    /// [`ClaimedSegment::check`] has returned.
+    /// Returns an upper bound for the total [`size`] of the segment's messages. `raw` is the segment's uncompressed
+    /// size, as returned by [`ClaimedSegment::check`].
     pub fn counted_bytes(&self, raw: usize) -> usize {
         match &self.content {
             Content::Stored(stored) => raw + stored.frames as usize * ID_BYTES,
@@ -82,7 +82,7 @@ impl ClaimedSegment {
     }
 }
 
-/// Number of bytes that [`size`] counts for the ids of a message.
+/// Number of bytes that the ids of a message count towards a pop's byte limit.
 const ID_BYTES: usize = 64;
 
 /// Returns a message's size as counted for a pop's byte limit: payload, headers, transaction id, producer and ids.

@@ -60,8 +60,8 @@ pub fn partition_of(tables: &Tables, tenant: u128, partition_id: u128) -> Result
 }
 
 /// Applies acknowledgments that are for the same partition, group and lease id. `lease` is `None` if the client has
-/// sent no lease id. Returns `CorruptSegment` if a segment is damaged. Reports problems other than damaged segments as
-/// error texts in the results.
+/// sent no lease id. Returns `CorruptSegment` if a segment is damaged. Only damaged data makes the call fail; other
+/// problems become error texts in the results.
 pub fn acks(
     tables: &Tables,
     tenant: u128,
@@ -73,7 +73,7 @@ pub fn acks(
     acks_of_reached(tables, reach(tables, tenant, partition_id, group)?, lease, acks)
 }
 
-/// Applies acknowledgments like [`acks`]. This transaction must not have changed the group's cursor since it called
+/// Applies acknowledgments like [`acks`]. The group's cursor must be unchanged since this transaction locked it with
 /// [`reach`].
 pub fn acks_of_reached(
     tables: &Tables,
@@ -125,8 +125,8 @@ pub fn acks_of_reached(
     })
 }
 
-/// Returns the description of a failure for the message's dead letter. `at_once` is true if the failure is final
-/// regardless of how many retries are left.
+/// Returns the description of a failure for the message's dead letter. `at_once` is true if the message gets no further
+/// attempt, regardless of how many retries it has left.
 fn failure_report(ack: Option<&Ack<'_>>, text: Option<&str>, at_once: bool) -> Reported {
     let said = read_report(ack.and_then(|ack| ack.reason), text);
     let reason = said.reason.as_deref().unwrap_or(if at_once { "fatal" } else { "retries_exhausted" });
@@ -142,7 +142,7 @@ pub fn refused(why: &'static str) -> AckResult {
 #[derive(Clone)]
 pub enum Reached {
     Held(Box<Held>),
-    /// The partition is parallel, so acknowledgments lock rows of the table `delivery` instead of the group's cursor.
+    /// Several consumers work on the partition at once, so each locks its leased messages, not the group's cursor.
     Parallel(Box<(Partition, Queue, Subscription)>),
     Refused(&'static str),
 }
@@ -165,7 +165,8 @@ pub fn reach(tables: &Tables, tenant: u128, partition_id: u128, group: &str) -> 
     })
 }
 
-/// Completes all messages of a lease. Returns the number of completed messages, or 0 if the lease has ended.
+/// Acknowledges all messages of a lease as successful. Returns the number of acknowledged messages, or 0 if the lease
+/// has ended.
 pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     let leased_from = last_lease::partitions_of(lease);
     let cursors = match leased_from {
@@ -182,7 +183,7 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         let item = Acknowledgment { position: Position::Offset(end), status: Status::Completed };
         consumer.settle(held.cursor, Some(lease), &[item], None, None, |_| Reported::default())?;
     }
-    // If the lease was not found in its ordered partition, the partition may have become parallel since the pop.
+    // If no cursor had the lease, its partition may have been opened to several consumers at once since the pop.
     if completed == 0 || leased_from == LeasedFrom::Any {
         completed += parallel::complete_lease(tables, tenant, lease)?;
     }
@@ -227,8 +228,8 @@ struct Reported {
     code: Option<String>,
 }
 
-/// Maximum pause after a failure, in milliseconds: a hundred years. The pause doubles with each failure, so its end
-/// time could overflow without a limit.
+/// Maximum pause after a failure, in milliseconds: a hundred years. The pause before a retry doubles with each failure,
+/// so its end time could overflow without a limit.
 const MAX_PAUSE: i64 = 100 * 365 * 86_400_000;
 
 /// A consumer group that acknowledges messages of a partition.
@@ -255,7 +256,7 @@ impl Consumer<'_> {
         let policy = FailurePolicy {
             retry_limit: match delay {
                 Some(_) => i32::MAX,
-                // The failure is final if the queue's time limit for retries has passed.
+                // Do not retry the message if the queue's time limit for retries has passed.
                 None if retries.is_out_of_time(cursor.failing_since, now) => 0,
                 None => options.retry_limit,
             },
@@ -295,21 +296,21 @@ impl Consumer<'_> {
             _ if failure_counted => self.pause(&retries, cursor.retries, now),
             _ => None,
         };
-        // Delete only the delivery counts of settled messages, because unsettled messages still need theirs.
+        // Forget the number of delivery attempts only for messages that the group is done with.
         cursor.deliveries.advance(cursor.committed);
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
         if before.hinted_at().is_some() && cursor.lease.is_none() {
-            // Only one consumer can lease the partition. But all must learn the time of a retry, because any of them
-            // may be busy by then.
+            // Wake one consumer, because only one can lease the partition. If a retry is due later, wake all consumers
+            // so that each learns its time, because any of them may be busy by then.
             let consumers = if cursor.not_before.is_some() { usize::MAX } else { 1 };
             transaction::wake_some_consumers(self.queue.qid, consumers);
         }
         Ok(results)
     }
 
-    /// Returns the time at which the pause after a failure ends, or `None` if there is no pause. `failures` is the
-    /// number of failures of the message.
+    /// Returns the time at which a failed message may be retried, or `None` if it may be retried at once. `failures` is
+    /// the number of failures of the message.
     fn pause(&self, retries: &retry::RetryTiming, failures: i32, now: i64) -> Option<i64> {
         let random = || {
             // Put the process id into the random seed, so that sessions that fail at the same time get different
@@ -322,7 +323,7 @@ impl Consumer<'_> {
     }
 
     /// Finds the offsets of the acknowledged messages. Searches the lease first, and then the whole partition, to
-    /// recognise messages that are already settled.
+    /// recognise messages that the group is already done with.
     fn resolve(&self, cursor: &Cursor, span: &Span<'_>, acks: &[Ack<'_>]) -> Result<Vec<Position>> {
         let after = span.committed;
         acks.iter()
@@ -332,8 +333,8 @@ impl Consumer<'_> {
                 }
                 let found = find_message::find(self.tables, self.partition.pid, ack.transaction_id)?;
                 // Without a lease, the group may acknowledge any message after its cursor. With a lease, the group may
-                // not acknowledge messages beyond the leased ones. A group that gets only the newest message may also
-                // acknowledge the older ones that it has skipped.
+                // not acknowledge messages beyond the leased ones. A group that skips to the newest message of each
+                // partition may also acknowledge the skipped ones.
                 let free = if cursor.lease.is_none() { i64::MAX } else { after };
                 let above = found.iter().map(|f| f.offset).find(|&o| o > cursor.committed && o <= free);
                 let below = found.iter().map(|f| f.offset).find(|&o| o <= cursor.committed);
@@ -343,10 +344,10 @@ impl Consumer<'_> {
     }
 }
 
-/// Two maps that find a leased message's offset: by message id, and by the hash of a producer's transaction id.
+/// Two maps to a leased message's offset: from its id, and from the hash of the name that its producer gave it.
 type SpanMap = (HashMap<u128, i64>, HashMap<u64, Vec<i64>>);
 
-/// The segments that contain the messages of a lease, prepared for a search by transaction id.
+/// The stored messages of a lease, prepared for finding the message that an acknowledgment names.
 struct Span<'s> {
     committed: i64,
     end: i64,
@@ -417,8 +418,8 @@ impl<'s> Span<'s> {
         self.segments.iter().find(|(_, s, _, _)| (s.base..=s.end()).contains(&offset))
     }
 
-    /// Returns the message at `offset` and the time when it was stored. Returns `None` if no segment of the lease
-    /// contains the offset.
+    /// Returns the message at `offset` and the time when it was stored. Returns `None` if the offset is outside the
+    /// rows that store the lease's messages.
     fn message(&self, offset: i64) -> Result<Option<Found>> {
         let Some((base, stored, _, cell)) = self.at(offset) else { return Ok(None) };
         let frame = match cell.get() {
@@ -460,8 +461,8 @@ pub fn in_span(tables: &Tables, cursor: &Cursor, group: &Subscription, transacti
         && find_message::find(tables, cursor.pid, transaction_id)?.iter().any(|f| superseded.contains(&f.offset)))
 }
 
-/// Returns the offset just before the first message that was delivered under the cursor's lease. If the group gets only
-/// the newest message, a lease also covers the skipped older ones.
+/// Returns the offset just before the first message that was delivered under the cursor's lease. If the group skips to
+/// the newest message of each partition, a lease also covers the skipped, undelivered messages.
 fn delivered_after(cursor: &Cursor, group: &Subscription) -> i64 {
     match &cursor.lease {
         Some(lease) if group.conflation => cursor.committed.max(lease.batch_end - 1),
@@ -484,8 +485,8 @@ fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<
             })?;
             Ok::<_, Error>(stored.last().is_some_and(|last| last.end() >= from))
         };
-        // If the segment that contains the offset `from` is cached, start reading at the segment's first offset. Start
-        // at `from` if its segment is not cached, or was deleted after it was cached.
+        // If the cache knows which table row contains the offset `from`, start reading directly at that row. Search by
+        // offset if the row is not cached, or was deleted after it was cached.
         let found = match segment_cache::base_of(pid, from) {
             Some(base) => walk(base)?,
             None => false,

@@ -20,7 +20,8 @@ pub struct NewMessages {
     pub addresses: Vec<(u128, i64)>,
     /// Number of new messages that were left out of `addresses` because of `max_rows`.
     pub skipped: i64,
-    /// The transactions that have ended so far. Pass this value as `before` to the next call of [`committed_since`].
+    /// A snapshot that says which transactions have ended so far. Pass this value as `before` to the next call of
+    /// [`committed_since`].
     pub seen: SeenTransactions,
 }
 
@@ -40,8 +41,8 @@ pub fn committed_since(
         return NewMessages { addresses: Vec::new(), skipped: 0, seen: before.clone() };
     }
     let mut found = 0;
-    // A heap of the newest segments, with the oldest of them on top. Each segment has at least one message, so the
-    // newest `max_rows` messages are in at most `max_rows` segments.
+    // A heap of the newest rows of stored messages, with the oldest of them on top. Each row has at least one message,
+    // so the newest `max_rows` messages are in at most `max_rows` rows.
     let mut newest = BinaryHeap::new();
     let mut read = |partition: &Partition| {
         let mut in_partition = 0;

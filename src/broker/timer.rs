@@ -32,25 +32,26 @@ const MAX_BATCH: usize = 1000;
 const MAX_BATCH_BYTES: i64 = 4 << 20;
 /// Maximum time to wait for a partition's lock before postponing its scheduled messages.
 const PARTITION_WAIT: Duration = Duration::from_millis(50);
-/// Maximum time until the next search for due timers.
+/// Maximum time until the next search for scheduled messages that are due.
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
-/// Maximum time until the next search for due timers, if other sessions have locked all due timers.
+/// Maximum time until the next search for due messages, if other sessions have locked all of them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until the next search for due timers, if another session is already firing timers.
+/// Time until the next search for due messages, if another session is already appending them to their queues.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum and maximum pause before retrying a timer whose append has failed, in microseconds. The pause grows with the
-/// timer's lateness: a timer that is 5 seconds late is retried after 5 seconds.
+/// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The pause
+/// grows with the timer's lateness: a timer that is 5 seconds late is retried after 5 seconds.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
-/// Minimum time between two full searches for due timers, in microseconds. The interval grows if full searches are
-/// slow, so that they take at most a twentieth of a session's time.
+/// Minimum time between two searches from the beginning of the index of due times, in microseconds. The interval grows
+/// if the searches take long, so that they use at most a twentieth of a session's time.
 const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
 
 thread_local! {
-    /// The due time at which this session's next search for timers starts, and the time of its next full search.
+    /// Where in the index of due times this session's next search starts, and when to search from the beginning again.
     ///
-    /// Most searches skip the start of the index, where deleted timers pile up while an old snapshot blocks VACUUM.
-    /// Occasional full searches find the timers that were skipped because their transaction committed late.
+    /// Most searches for due timers skip the beginning of the index, where deleted rows pile up while an old snapshot
+    /// blocks VACUUM. An occasional search from the beginning finds timers that were committed after earlier searches
+    /// had passed their due time.
     static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -62,8 +63,8 @@ pub struct Scheduled {
     pub replaced: bool,
 }
 
-/// Schedules a message. If `key` is `None`, the message id is the key. If the time `deliver_at` has passed, the message
-/// is due now. The caller has checked the fields of `push`.
+/// Schedules a message. The `key` by which clients can replace or cancel the message defaults to the message id. If the
+/// time `deliver_at` has passed, the message is due now. The caller has checked the fields of `push`.
 ///
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
@@ -114,8 +115,7 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
 pub struct Applied {
     pub queue: String,
     pub key: String,
-    /// The transaction id of the message, or, if there was no message to cancel, the transaction id that the client has
-    /// sent.
+    /// The transaction id that names the message. If there was no message to cancel, echoes the client's value.
     pub transaction_id: Option<String>,
     /// The scheduled message, or `None` if the operation cancels a message.
     pub scheduled: Option<Scheduled>,

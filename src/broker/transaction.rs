@@ -23,8 +23,7 @@ pub enum Done {
         queue: String,
         message_id: u128,
         transaction_id: Option<String>,
-        /// Whether an earlier push of the same request has the same transaction id, so that this message was not
-        /// stored.
+        /// Whether the message was not stored because it is a duplicate of an earlier push in the same request.
         duplicate: bool,
     },
     Acknowledged {
@@ -51,8 +50,8 @@ impl From<Error> for Undone {
     }
 }
 
-/// Runs the operations of a request in a subtransaction. Returns one result per operation: first pushes and
-/// acknowledgments in request order, then timer operations.
+/// Runs the operations of a request in a subtransaction. Returns one result per operation: first for pushes and
+/// acknowledgments in request order, then for scheduled and cancelled messages.
 pub fn run(
     tenant: u128,
     request: TransactionRequest<'_>,
@@ -141,8 +140,8 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
 }
 
 /// Finds the lease for an acknowledgment without a lease id. Prefers the group's current lease on the partition, if
-/// `required_leases` contains it. If the request lists no leases, uses the current lease only if the acknowledgment
-/// reports success. As a last resort, uses the request's lease if the request lists exactly one distinct lease.
+/// `required_leases` contains it. If the request lists no leases, only an acknowledgment of success may use the group's
+/// current lease. As a last resort, if the whole request lists only one distinct lease id, returns that id.
 fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();
@@ -152,8 +151,8 @@ fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[
         cursor.live_lease(clock::now()).map(|lease| id::format(lease.id))
     };
     if let Some(current) = current() {
-        // If the request lists no leases, the group's current lease may belong to another consumer. Never report a
-        // failure under another consumer's lease, because that consumer may still succeed.
+        // If the request lists no leases, the group's current lease may belong to another consumer. Never mark a
+        // message as failed while another consumer has leased it, because that consumer may still succeed.
         let may_be_meant = required_leases.is_empty() && item.status == Status::Completed;
         if may_be_meant || required_leases.contains(&current) {
             return Some(current);

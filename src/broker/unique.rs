@@ -21,7 +21,7 @@ enum Progress {
     Waiting,
     /// A consumer has got the message, perhaps in a transaction that is still running.
     Started,
-    /// The group has completed or skipped the message, or it is a dead letter.
+    /// The group has processed or skipped the message, or has made it a dead letter.
     Settled,
 }
 
@@ -30,14 +30,14 @@ pub enum Caller {
     /// The caller has not locked the partition, so the result of [`original`] may be outdated when the transaction
     /// commits.
     Push,
-    /// The caller has locked the partition, and stores its message unless [`original`] returns an earlier message.
+    /// The caller has locked the partition, and stores the pushed message unless [`original`] shows it is a duplicate.
     Append {
         /// Whether the transaction is committing.
         commits: bool,
     },
 }
 
-/// Returns the stored message that still reserves the transaction id `wanted`, or `None` if the id is free.
+/// Returns the stored message that a push with the transaction id `wanted` would duplicate, if any.
 pub fn original(
     tables: &Tables,
     queue: &Queue,
@@ -55,15 +55,15 @@ pub fn original(
         };
         let mut all = search(false)?;
         let is_started = |all: &[Progress]| all.iter().any(|&one| one != Progress::Waiting);
-        // The consumer of the original message must see this transaction's changes. If the original message is still
-        // undelivered, hold it back until this transaction commits.
+        // If this push is dropped as a duplicate, the consumer of the original must see this transaction's changes.
+        // Therefore keep consumers from popping a still undelivered original until this transaction commits.
         if until == UniqueUntil::Started && caller == (Caller::Append { commits: true }) && !is_started(&all) {
             all = search(true)?;
         }
         let is_settled = !all.is_empty() && all.iter().all(|&one| one == Progress::Settled);
         if is_settled && caller != Caller::Push {
-            // Remove the finished message from the table `transaction_id`, so that lookups stay fast when an id is
-            // reused often.
+            // All groups are done with the message, so remove it from the lookup table for duplicates, which would get
+            // slow when producers reuse an id often.
             transaction_id::delete(tables, partition.pid, transaction_hash(wanted), message.offset);
         }
         if !is_settled && (until == UniqueUntil::Settled || !is_started(&all)) {
@@ -73,9 +73,9 @@ pub fn original(
     Ok(None)
 }
 
-/// Returns the state of the message at `offset` for this group. Returns `None` if the group pops only by partition name
-/// and has not read this partition, because it may never do so. If `hold` is true, the group gets no more messages of
-/// the partition until this transaction ends.
+/// Returns the state of the message at `offset` for this group. Returns `None` if the group may never get the message,
+/// because it pops only by partition name and has not named this partition yet. If `hold` is true, the group gets no
+/// more messages of the partition until this transaction ends.
 fn progress(
     tables: &Tables,
     queue: &Queue,

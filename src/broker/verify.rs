@@ -47,8 +47,8 @@ fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
     })
 }
 
-/// Checks each segment of a partition, and checks that no offsets are missing between the segments. The first argument
-/// of `report` is the first offset of a segment.
+/// Checks each segment (row of stored messages) of a partition, and checks that no offsets are missing between them.
+/// Calls `report` for each problem, with the first offset of the affected segment.
 fn check_segments(
     tables: &Tables,
     pid: i64,
@@ -132,8 +132,8 @@ fn check_cursor(tables: &Tables, gid: i64, pid: i64, report: &mut dyn FnMut(Opti
     // move the cursor in the meantime.
     let mut end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
     if delivered > end {
-        // Read the partition's last offset again, because the first scan can miss the last messages if an append and
-        // retention run at the same time.
+        // Read the partition's last offset again, because a read can miss the newest messages if other transactions
+        // append and delete messages at the same time.
         end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
     }
     if cursor.committed > end {

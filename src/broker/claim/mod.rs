@@ -26,8 +26,8 @@ use queen_core::id::lease_id;
 use std::cell::Cell;
 use undeliverable::{FiledCount, Next};
 
-/// Number of uncompressed bytes after which a pop decodes no further segment. A pop's result must fit into memory, and
-/// its JSON must not exceed PostgreSQL's limit of 1 GB per value.
+/// Number of uncompressed bytes after which a pop stops reading messages. A pop's result must fit into memory, and its
+/// JSON must not exceed PostgreSQL's limit of 1 GB per value.
 pub const POP_BYTES: usize = 64 << 20;
 
 /// How many more messages and bytes a pop may claim, and how it leases them.
@@ -36,7 +36,7 @@ pub struct ClaimRequest {
     pub messages: i64,
     pub bytes: usize,
     /// Whether `bytes` is a strict limit, which only the pop's first message may exceed. If `exact_bytes` is false, the
-    /// last segment that the pop claims may exceed `bytes`.
+    /// messages from the last table row that the pop reads may exceed `bytes`.
     pub exact_bytes: bool,
     pub has_messages: bool,
     /// Whether the pop has left a message in the queue because the message exceeds the limit `bytes`.
@@ -92,41 +92,41 @@ pub struct Batch {
     pub attempt: i32,
     /// How often the first message of the batch has failed. Only the first message of a batch can have failed before.
     pub failures: i32,
-    /// How often consumers have handed back the batch's first message without reporting a failure. The count is always
-    /// 0 in an ordered partition.
+    /// How often consumers have handed back the batch's first message without reporting a failure. Handing back is
+    /// counted only in partitions that are consumed in parallel.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
-    /// Uncompressed size of the segments that contain the claimed messages, in bytes.
+    /// Uncompressed size of the table rows that contain the claimed messages, in bytes.
     pub bytes: usize,
 }
 
 pub enum Claim {
     Batch(Box<Batch>),
-    /// The pop has claimed messages of a parallel partition. Within each batch, all messages have the same failure
-    /// count and delivery count.
+    /// The pop has claimed messages of a partition that several consumers can process at once. Within each batch, all
+    /// messages have the same failure count and delivery count.
     Parallel {
         batches: Vec<Batch>,
-        /// Whether the partition's delivery hint must stay, because the partition may have more messages for the group.
+        /// Whether later pops must return to the partition, because it may have more messages for the group.
         may_have_more: bool,
     },
     /// The group can get no messages before this time, because of a lease, a pause or a delay.
     NotBefore(i64),
-    /// The group has settled all messages of the partition, up to this offset.
+    /// The group has finished all messages of the partition, up to this offset.
     Empty(i64),
     Busy,
 }
 
 #[derive(Clone, Copy)]
 pub enum FoundBy<'a> {
-    /// A delivery hint has led the pop to the partition. If the pop claims no messages, the caller of [`claim`] decides
-    /// what happens to the delivery hint.
+    /// The pop has followed a delivery hint, a row that says that the partition may have messages. If the pop claims
+    /// none, the caller of [`claim`] decides whether later pops return to the partition.
     Hint(&'a DueHint, IfLeased),
     /// The client has named the partition, or the pop is checking all partitions of the queue.
     NameOrSweep,
 }
 
-/// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the first segment
-/// to deliver is damaged. Writes nothing if it returns an error.
+/// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the table row with
+/// the first message to deliver is damaged. Writes nothing if it returns an error.
 pub fn claim(
     tables: &Tables,
     queue: &Queue,
@@ -168,9 +168,9 @@ pub fn claim(
     }
 }
 
-/// Moves the cursor of a group past the messages that retention has deleted. Call this function before deleting the
-/// partition's delivery hint. If the group still seemed to be behind, a concurrent append would write no new hint, and
-/// pops would miss its messages. Returns whether the cursor was written.
+/// Moves a group's cursor past the messages that retention has deleted, and returns whether it wrote the cursor. Call
+/// this function before deleting the hint that leads pops to the partition. A push points pops to a partition only if
+/// the group has caught up there, so a cursor that lags would make them miss a concurrent push.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
     // If the group has no stored cursor yet, write the cursor.
@@ -200,7 +200,8 @@ impl Claiming<'_> {
         if let Some(time) = cursor.busy_until(now) {
             return Ok(Claim::NotBefore(time));
         }
-        // Do not redeliver messages that this transaction has leased: its lock keeps even an expired lease usable.
+        // Do not redeliver messages that this transaction has leased, because it can still acknowledge them after the
+        // lease has expired: it holds the lock on the group's cursor.
         if cursor.is_own_lease() {
             return Ok(Claim::Busy);
         }
@@ -322,8 +323,8 @@ struct Messages {
     /// First offset of the messages to deliver.
     first: i64,
     last: i64,
-    /// The lease covers all messages after this offset, up to `last`. If the group gets only the newest message, the
-    /// lease also covers the skipped older ones.
+    /// The lease covers all messages after this offset, up to `last`. If the group gets only a partition's newest
+    /// message, the lease also covers the skipped older ones.
     leased_after: i64,
     /// Time at which the oldest leased message was stored.
     written_at: i64,
@@ -337,14 +338,14 @@ enum Deliverable {
 }
 
 impl PartitionReader<'_> {
-    /// Reads whole segments in order, until there are enough messages for the request.
+    /// Reads the partition's messages in order, one table row at a time, until there are enough for the request.
     fn in_order(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, trimmed, now, delay } = *self;
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let mut bytes = 0;
         let mut later = None;
         let mut cut = i64::MAX;
-        // If the segment with the first message is cached, start at its first offset, which saves two index scans.
+        // If the row with the first message is cached, start at that row's first offset, which saves two index scans.
         let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
         segment::walk_heads(tables, pid, start, from.saturating_add(request.messages - 1), |head, load| {
             // The cached offset can be too low if the extension was dropped and created again.
@@ -352,8 +353,7 @@ impl PartitionReader<'_> {
                 return Ok(true);
             }
             let visible = head.created_at + delay;
-            // If the queue has no delay, deliver even a segment that is dated in the future because the clock was set
-            // back.
+            // If the queue has no delay, deliver even messages dated in the future because the clock was set back.
             if delay > 0 && visible > now {
                 later = Some(visible);
                 return Ok(false);
@@ -386,8 +386,7 @@ impl PartitionReader<'_> {
                     bytes += if request.exact_bytes { segment.counted_bytes(raw) } else { raw };
                     segments.push(segment);
                 }
-                // Deliver the messages before a damaged segment. The next pop starts at the damaged segment, and
-                // reports it.
+                // Deliver the messages that precede a damaged row, and let the next pop report the damage.
                 Err(e) if segments.is_empty() => return Err(e),
                 Err(_) => return Ok(false),
             }
@@ -396,15 +395,15 @@ impl PartitionReader<'_> {
         let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
             return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
         };
-        // The first segment may begin before `from`, or after `from` if retention has deleted messages.
+        // The first row's messages may begin before the offset `from`, or after it if retention has deleted some.
         let first = from.max(oldest.base);
         let last = newest.end.min(first + request.messages - 1).min(cut);
         let written_at = oldest.created_at;
         Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
     }
 
-    /// Reads only the newest message that can be delivered, for a group with the setting `conflation`. Offsets are
-    /// assigned in the order of commits, so no older message can appear later.
+    /// Reads only the partition's newest deliverable message, for a group that skips older ones (`conflation`). Offsets
+    /// are assigned in the order of commits, so no older message can appear later.
     fn newest(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, now, delay, .. } = *self;
         let tail = segment::tail(tables, pid, Visibility::CommittedNow);
@@ -417,7 +416,7 @@ impl PartitionReader<'_> {
             let is_delayed = tail.offset >= from;
             return Ok(if is_delayed { Deliverable::Later(oldest.created_at + delay) } else { Deliverable::Nothing });
         }
-        // Return nothing if retention has deleted the segment since its position was read.
+        // Return nothing if retention has deleted the message since its offset was read.
         let Some(stored) = segment::holding(tables, pid, last) else { return Ok(Deliverable::Nothing) };
         let segment = segment_cache::single(&stored, last)?;
         let bytes = segment.check()?;

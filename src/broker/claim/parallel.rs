@@ -1,10 +1,9 @@
-//! Claims messages from a parallel partition, whose messages any number of consumers of a group can process at the same
-//! time.
+//! Claims messages from a parallel partition: one that any number of a group's consumers can process at once.
 //!
-//! In a parallel partition, a group's cursor ([`parallel_cursor`]) tracks received messages, not acknowledged ones. A
-//! pop does not wait for other transactions that have received messages from the partition: see
-//! [`queen_core::parallel::Received`]. A received message stays in the table `delivery` until it is settled. If the
-//! consumer fails, returns the message or loses the lease, a later pop delivers the message again.
+//! A group's cursor ([`parallel_cursor`]) advances when a pop hands messages to a consumer, not when the consumer
+//! acknowledges them. Pops of the same partition do not wait for each other's commits: see
+//! [`queen_core::parallel::Received`]. The table `delivery` tracks each popped message until the group has finished it.
+//! If the consumer fails, hands the message back or loses the lease, a later pop delivers the message again.
 
 use super::{Batch, Claim, ClaimRequest, Claiming, Deliverable, FiledCount, FoundBy, Messages, start_of};
 use crate::broker::delivery_hints;
@@ -24,10 +23,10 @@ use crate::tables::{parallel_cursor, segment};
 use queen_core::delivery_counts::DeliveryCounts;
 use queen_core::parallel::{Received, Writer};
 
-/// Time until pops retry a redelivery that failed because of a damaged segment, in microseconds.
+/// Time until pops retry a redelivery that failed because the stored messages are damaged, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 
-/// Claims the messages that a consumer group can get now from a parallel partition.
+/// Claims the messages that a group can get now from a partition that several consumers can process at once.
 pub(super) fn claim(claiming: &Claiming<'_>) -> Result<Claim> {
     let (gid, pid) = (claiming.group.gid, claiming.partition.pid);
     if !share(Creation::MoveParallelCursor(gid), IfLocked::Skip) {
@@ -61,13 +60,13 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     Ok(pop.end())
 }
 
-/// Maximum number of `delivery` rows that [`settle_unreceived`] writes for the messages before a cancelled one. A
-/// consumer locks a whole row until its transaction ends, so 100 rows can keep at most 100 consumers busy.
+/// Maximum number of rows in which [`settle_unreceived`] records the waiting messages that precede a cancelled one. A
+/// consumer locks a whole row of the table `delivery` until its transaction ends, so this many can work at once.
 const MAX_EARLIER_ROWS: i64 = 100;
 
-/// Marks a message as finished before any consumer of the group has received it. Records the unreceived messages before
-/// `offset` in the table `delivery`, so that later pops still get them. Returns `false` if the group has already
-/// received the message.
+/// Marks the message at `offset` as finished before any consumer of the group has popped it. The group's cursor moves
+/// past earlier waiting messages, too, so they are recorded in the table `delivery`, where later pops find them.
+/// Returns `false` if the group has already popped the message.
 pub fn settle_unreceived(
     tables: &Tables,
     queue: &Queue,
@@ -107,7 +106,7 @@ struct ParallelPop<'a> {
     claiming: &'a Claiming<'a>,
     now: i64,
     request: ClaimRequest,
-    /// The messages that the group has received, including those of this pop.
+    /// The messages that the group's pops, including this one, have handed to consumers.
     after: Received,
     /// Whether the group has no cursor in this partition yet.
     is_new: bool,
@@ -122,9 +121,9 @@ struct ParallelPop<'a> {
 }
 
 impl<'a> ParallelPop<'a> {
-    /// Reads the group's cursor. If a transaction that received messages was rolled back, makes these messages
-    /// available again. Returns `None` if the group has not read the partition in parallel yet, and another transaction
-    /// has locked its row in the table `cursor`.
+    /// Reads the group's cursor. If a transaction that popped messages was rolled back, makes these messages available
+    /// again. Returns `None` if the group has not read the partition in parallel yet, and another transaction has
+    /// locked its row in the table `cursor`.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -163,7 +162,8 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // If a lease remains from the time when the partition was ordered, move the lease to the table `delivery`.
+        // If a lease remains from when the partition allowed only one consumer at a time, move it from the group's
+        // cursor to the table `delivery`.
         if let Some(cursor) = ordered
             && let Some(lease) = cursor.live_lease(now)
         {
@@ -224,12 +224,11 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Treat messages that retention has deleted as received. If the group seemed to be behind, the next
-                // push would not point pops to this partition, and they would miss its message.
+                // Move the group's cursor past messages that retention has deleted. A push points pops to a partition
+                // only if the group has caught up there, so a cursor that lags would make them miss the next push.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
-            // Deliver the messages before a damaged segment, and leave the segment to the next pop, which reports the
-            // damage.
+            // Deliver the messages that precede a damaged row, and let the next pop report the damage.
             Err(_) if !self.batches.is_empty() => self.may_have_more = true,
             Err(e) => return Err(e),
         }
@@ -267,7 +266,7 @@ impl<'a> ParallelPop<'a> {
         cursor.failing_since = delivery.failing_since;
         cursor.deliveries = DeliveryCounts::of_range(delivery.last, delivery.attempts);
         let mut due_at = delivery.due_at;
-        // The offset of the first message in this `delivery` row that the pop leaves for later.
+        // The offset of the first message whose redelivery is left to a later pop.
         let rest = match self.read(&mut cursor, wanted) {
             Ok(Deliverable::Messages(mut found)) if found.first <= delivery.last => {
                 found.last = found.last.min(delivery.last);
@@ -275,7 +274,7 @@ impl<'a> ParallelPop<'a> {
                 self.add(found, delivery.clone());
                 rest
             }
-            // Retention has deleted all messages in `delivery`.
+            // Retention has deleted all messages that were to be redelivered.
             Ok(Deliverable::Messages(_) | Deliverable::Nothing) => delivery.last + 1,
             Ok(Deliverable::Later(time)) => {
                 due_at = due_at.max(time);
@@ -339,8 +338,8 @@ impl<'a> ParallelPop<'a> {
         if has_taken || self.is_new {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);
         }
-        // Read the partition's last offset only after writing the cursor. Either this pop then sees a concurrent
-        // append, or the append sees the new cursor, so no message is overlooked (see `broker/delivery_hints.rs`).
+        // Read the partition's last offset only after writing the cursor, so that either this pop sees a concurrent
+        // push, or the push sees the new cursor and points later pops to its message (see `broker/delivery_hints.rs`).
         let has_new = segment::tail(tables, partition.pid, Visibility::IncludingUncommitted).offset > self.after.upto;
         let others_may_roll_back = self.after.taken.iter().any(|taken| taken.row != self.after.row);
         self.may_have_more |= others_may_roll_back || (has_new && self.not_before.is_none());
@@ -357,7 +356,7 @@ impl<'a> ParallelPop<'a> {
     }
 }
 
-/// Writes a delivery hint for the end of a lease or pause, so that a pop can deliver the messages again at that time.
+/// Makes pops return to the partition when a lease or retry pause ends, so that they can deliver its messages again.
 fn hint_at_end(claiming: &Claiming<'_>, time: i64) {
     if claiming.group.registered {
         delivery_hints::add_for_delivery(claiming.tables, claiming.group.gid, claiming.partition.pid, time);

@@ -1,6 +1,5 @@
-//! Handles undeliverable messages: those whose deadline has passed, and those that were delivered too often without an
-//! acknowledgment. A pop turns undeliverable messages into dead letters instead of delivering them. The queue options
-//! `deadlines` and `maxDeliveries`, both off by default, decide which messages are undeliverable.
+//! Makes a pop turn **undeliverable** messages into dead letters: those past their deadline (queue option `deadlines`),
+//! and those delivered too often without an acknowledgment (`maxDeliveries`). Both queue options are off by default.
 
 use crate::broker::claim::{Claiming, Messages};
 use crate::broker::dead_letter::{self, Failure};
@@ -55,7 +54,7 @@ impl Claiming<'_> {
     /// `cursor` past them in memory. Also shortens `found` so that it ends before the next undeliverable message, which
     /// the next pop handles.
     ///
-    /// If the group gets only the newest message, turning that message into a dead letter also skips all older ones.
+    /// If a group gets only a partition's newest message, turning it into a dead letter also skips all older ones.
     pub(super) fn file_undeliverable(
         &self,
         cursor: &mut Cursor,

@@ -1,7 +1,7 @@
 //! Applies acknowledgments, releases leases and renews leases in parallel partitions, whose messages several consumers
-//! of a group can process at the same time. In a parallel partition, an acknowledgment settles only the message that it
-//! names, not the messages before it. Each row of the table `delivery` stands for consecutive messages that a consumer
-//! group has received together.
+//! of a group can process at the same time. Because consumers finish in any order, an acknowledgment applies only to
+//! the message that it names, not to the messages before it. Each row of the table `delivery` stands for consecutive
+//! messages that a consumer group has received together.
 
 use super::{Ack, Consumer, Span, failure_report, refused, span_segments};
 use crate::broker::dead_letter::{self, Failure, compiled};
@@ -37,7 +37,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     }
     let stored = stored(tables, &leased)?;
     let spans = spans(&leased, &stored, acks.len())?;
-    // For each row in `leased`, maps the offset of each acknowledged message to the index of its acknowledgment.
+    // For each range of leased messages: a map from a message's offset to the index of its acknowledgment.
     let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
     for (n, ack) in acks.iter().enumerate() {
@@ -106,7 +106,7 @@ fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) ->
 }
 
 /// Locks the `delivery` rows of the acknowledged messages, so that the caller can apply the acknowledgments in any
-/// order without a deadlock. Searches all leases of the group in the partition if `lease` is `None`.
+/// order without a deadlock. Without a lease id, looks for the messages in all of the group's leases in the partition.
 pub fn lock_acknowledged(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
     loop {
         let leased = leased(tables, gid, pid, lease, clock::now());
@@ -122,7 +122,7 @@ pub fn lock_acknowledged(tables: &Tables, gid: i64, pid: i64, lease: Option<u128
     }
 }
 
-/// For each row in `deliveries`, reads the segments that contain the row's messages.
+/// Reads the stored messages for each offset range in `deliveries`.
 fn stored(tables: &Tables, deliveries: &[Delivery]) -> Result<Vec<Vec<Stored>>> {
     deliveries.iter().map(|one| span_segments(tables, one.pid, one.first - 1, one.last)).collect()
 }
@@ -168,8 +168,8 @@ impl Consumer<'_> {
         match verdict {
             Verdict::Completed | Verdict::Dropped => {}
             Verdict::Deferred => {
-                // The consumer has handed the message back, so do not count this attempt towards `maxDeliveries`, which
-                // is meant for crashes.
+                // The consumer has postponed the message, so do not count this attempt towards the queue's limit
+                // `maxDeliveries`, which is meant for messages that crash their consumers.
                 let (deferrals, attempts) = (delivery.deferrals.saturating_add(1), delivery.attempts.saturating_sub(1));
                 self.deliver_again(&Delivery { due_at: delayed.unwrap_or(now), deferrals, attempts, ..again });
             }
@@ -217,7 +217,7 @@ impl Consumer<'_> {
         if self.group.registered {
             delivery_hints::add_for_returned(self.tables, delivery.gid, delivery.pid, delivery.due_at);
         }
-        // Wake all consumers even if the retry is later, because they might sleep past its time.
+        // Wake all consumers even if the retry is not due yet, so that they learn its time and do not sleep past it.
         transaction::wake_consumers(self.queue.qid);
     }
 
@@ -267,7 +267,8 @@ fn change_lease(
                 }
                 Lock::Busy => {}
                 Lock::Gone => {
-                    // Another transaction has replaced or deleted this row, so start over to keep the lock order.
+                    // Another transaction has replaced or deleted this row, so read the lease's rows again to lock them
+                    // in the right order.
                     is_complete = false;
                     break;
                 }
@@ -290,8 +291,8 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
     Ok(completed.iter().map(Delivery::messages).sum())
 }
 
-/// Completes one of the messages in a row of the table `delivery`. Waits if another transaction has locked the row.
-/// Returns `false` if the row was changed or deleted in the meantime.
+/// Removes one message from a row of popped messages, so that the consumer group does not get it again. Waits if
+/// another transaction has locked the row. Returns `false` if the row was changed or deleted in the meantime.
 pub fn complete_one(tables: &Tables, delivery: &Delivery, offset: i64) -> bool {
     if delivery::lock(tables, delivery, IfLocked::Wait) != Lock::Held {
         return false;
@@ -315,9 +316,9 @@ pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> 
     Ok(partitions(&released))
 }
 
-/// Extends a lease so that it ends at `end` or later. Returns the lease's `delivery` rows. Does not wait for
-/// transactions that are acknowledging messages of the lease, because they may stay open for a long time. No other
-/// consumer gets a message while a transaction that acknowledges the message is open.
+/// Extends a lease so that it ends at `end` or later. Returns the rows that record which messages are in the lease.
+/// Does not wait for transactions that are acknowledging messages of the lease, because they may stay open for a long
+/// time. No other consumer gets a message while a transaction that acknowledges the message is open.
 pub fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
     change_lease(tables, tenant, lease, IfLocked::Skip, |delivery, consumer| {
         if end > delivery.due_at {
