@@ -14,37 +14,38 @@ const QUEEN_LOCK_CLASS: u16 = 0x5145;
 pub enum Creation {
     /// A queue that a transaction creates or drops, identified by the hash of its tenant and name.
     Queue(u64),
-    /// All partitions of the queue with this id. A transaction takes a shared lock to create a partition, and an
-    /// exclusive lock to drop the queue.
-    Partitions(i64),
-    /// The right to assign an id to a new partition of a queue. A transaction releases the lock `PartitionKey` after it
-    /// has inserted the partition's row.
-    PartitionKey(i64),
-    /// The right to create the cursor of a consumer group in a partition, identified by the ids of both.
-    Cursor(i64, i64),
-    /// A group's cursor in a partition that several consumers process in parallel, identified by the ids of group and
-    /// partition. A pop holds this lock only while it claims messages, not until its transaction ends.
-    ParallelCursor(i64, i64),
-    /// The right to move or delete [cursors in parallel partitions](Self::ParallelCursor) for the consumer group with
-    /// this id. Seeking or dropping a group takes this lock exclusively until the transaction ends. A pop holds this
-    /// lock in shared mode while it claims messages. One lock covers all partitions, because separate locks could fill
-    /// PostgreSQL's lock table.
-    MoveParallelCursor(i64),
-    /// The right to claim messages for the consumer group with this id, if the group has a concurrency limit. A pop
-    /// holds this lock only while it claims messages, not until its transaction ends.
-    Concurrency(i64),
-    /// All consumer groups of the queue with this id. A transaction takes a shared lock to add or change a group, and
+    /// Protects all partitions of the queue with this id. A transaction takes a shared lock to create a partition, and
     /// an exclusive lock to drop the queue.
+    Partitions(i64),
+    /// The right to assign an id to a new partition of the queue with this id. A transaction releases the lock
+    /// `PartitionKey` after it has inserted the partition's row.
+    PartitionKey(i64),
+    /// The right to create a cursor: the position of a consumer group (first id) in a partition (second id).
+    Cursor(i64, i64),
+    /// Protects the position of a consumer group (first id) in a partition (second id) that several consumers process
+    /// at once. A pop releases this lock as soon as it has leased its messages.
+    ParallelCursor(i64, i64),
+    /// The right to move or delete all [cursors](Self::ParallelCursor) of one consumer group in partitions that several
+    /// consumers process at once. A transaction that moves the group to another offset or drops the group holds this
+    /// lock exclusively until it ends. A pop holds this lock in shared mode while it leases messages. One lock covers
+    /// all partitions of the queue, because a lock for each could fill PostgreSQL's lock table.
+    MoveParallelCursor(i64),
+    /// The right to lease messages to the consumer group with this id, if the group has a concurrency limit. A pop
+    /// releases this lock as soon as it has leased its messages.
+    Concurrency(i64),
+    /// Protects all consumer groups of the queue with this id. A transaction takes a shared lock to add or change a
+    /// group, and an exclusive lock to drop the queue.
     Groups(i64),
-    /// One consumer group, identified by the queue's id and the hash of the group's name.
+    /// The right to create, change or drop one consumer group, identified by its queue's id and the hash of its name.
     Group(i64, u64),
-    /// The exclusive right to count the recent dead letters of the consumer group with this id.
+    /// The exclusive right to check whether the consumer group with this id has so many recent dead letters that it
+    /// must be paused.
     Count(i64),
-    /// The exclusive right to run maintenance.
+    /// The exclusive right to run the broker's periodic maintenance, such as deleting old messages.
     Maintenance,
-    /// The exclusive right to append due scheduled messages to their queues.
+    /// The exclusive right to add scheduled messages to their queues when their time has come.
     Timers,
-    /// The exclusive right to merge the rows that count dead letters.
+    /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
 }
 

@@ -1,23 +1,23 @@
-//! Shared appends: one transaction stores the pushes of several sessions.
+//! Lets one transaction store the messages that several sessions push to the same partition (a shared append).
 //!
 //! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
-//! message to other sessions: it writes the message to shared memory. The session that locks the partition next takes
-//! the offered messages from shared memory, and writes them together with its own messages. One commit then stores the
+//! messages to other sessions: it writes them to shared memory. The session that locks the partition next takes the
+//! offered messages from shared memory, and writes them together with its own messages. One commit then stores the
 //! messages of many producers, which would otherwise commit one after the other. When the appending transaction ends,
-//! it tells the waiting sessions whether it has committed. Each session whose message was stored then waits until the
-//! commit is as durable as its own `synchronous_commit` demands.
+//! it tells the waiting sessions whether it has committed. Each session whose messages another session has stored then
+//! waits until that commit is as durable as its own `synchronous_commit` demands.
 //!
 //! - Another session stores either all messages of a transaction, or none of them.
-//! - A transaction lets another session store its message only if it has written nothing else, because its rollback
-//!   could not remove the message.
-//! - A transaction stores messages of other sessions only when it is about to commit. If the appending transaction
-//!   fails to commit, each waiting session stores its own message.
+//! - A transaction lets another session store its messages only if it has written nothing else, because it cannot roll
+//!   back messages that the other session has committed.
+//! - A transaction stores messages of other sessions only when it is about to commit. If a transaction fails to commit
+//!   the messages of other sessions, each of them stores its own.
 //! - A session does not store messages for sessions whose `synchronous_commit` is stricter than its own, because
 //!   consumers could then see these messages while a crash can still lose them.
 //! - Sessions can offer messages only through shared memory, so `shared_preload_libraries` must contain queen. Without
 //!   shared memory, every session waits for the partition's lock.
 //!
-//! The states of a message that one session offers for another session to store:
+//! The states of the messages that one session offers for another session to store:
 //!
 //! ```text
 //! FREE ──offer──► WAITING ──take──► TAKEN ──commit──► DONE ──► FREE
@@ -38,7 +38,7 @@ const MAX_OFFERED_BYTES: usize = 4048;
 /// Maximum number of messages that one session can store for another.
 const MAX_OFFERED_MESSAGES: usize = 16;
 const MAX_OFFERS_PER_APPEND: usize = 128;
-/// Milliseconds that a session waits for another one to store its message, before it waits for the partition's lock.
+/// Milliseconds that a session waits for another one to store its messages, before it waits for the partition's lock.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;
@@ -53,15 +53,16 @@ const STATE: u64 = 7;
 struct Slot {
     pid: AtomicI64,
     database: AtomicU32,
-    /// The `synchronous_commit` of the session that pushed the message.
+    /// The `synchronous_commit` of the session that pushed the messages.
     level: AtomicI32,
     offset: AtomicI64,
-    /// The WAL position after the commit record of the transaction that has stored the message.
+    /// The WAL position after the commit record of the transaction that has stored these messages.
     lsn: AtomicU64,
     messages: UnsafeCell<Messages>,
 }
 
-/// The messages of one transaction, in a form that fits into shared memory. All zeros are an empty list.
+/// The messages of one transaction, in a form that fits into shared memory. Memory that is filled with zeros is a
+/// valid, empty list of messages.
 #[derive(Clone, Copy)]
 pub struct Messages {
     count: usize,
@@ -74,7 +75,7 @@ pub struct Messages {
 impl Messages {
     pub const EMPTY: Messages = Messages { count: 0, ids: [0; _], starts: [0; _], payloads: [0; _] };
 
-    /// Adds a message. Returns `false` if it does not fit.
+    /// Adds a message. Returns `false` if the list would then have too many messages or bytes.
     pub fn add(&mut self, id: u128, payload: &[u8]) -> bool {
         let start = self.starts[self.count];
         let end = start + payload.len();
@@ -96,10 +97,10 @@ impl Messages {
 
 #[derive(Clone, Copy)]
 struct Shared {
-    /// Number of messages that are waiting for another session to store them.
+    /// Number of sessions that are waiting for another session to store their messages.
     waiting: &'static AtomicU32,
-    /// For each backend: the state of the message that it wants another session to store, and a hash of the target
-    /// partition, or 0 if there is no such message.
+    /// For each backend that wants another session to store its messages: the state of this request, and a hash of the
+    /// target partition. The entries of all other backends are 0.
     heads: &'static [AtomicU64],
     slots: *const Slot,
 }
@@ -152,21 +153,21 @@ fn tag(pid: i64) -> u64 {
 }
 
 pub enum Offer {
-    /// Another session has stored the message at `offset`, with a commit record that ends at `lsn` in the WAL.
+    /// Another session has stored the caller's messages, the first one at `offset`. That session's commit record ends
+    /// at `lsn` in the WAL.
     Stored {
         offset: i64,
         lsn: u64,
     },
-    /// No other session has stored the message, but this session now has the partition's lock and can store the message
-    /// itself.
+    /// No other session has stored the caller's messages, but it now has the partition's lock and can store them.
     Locked,
     Gone,
-    /// The caller must wait for the partition's lock, because no other session has stored the message.
+    /// No other session has stored the caller's messages, so it must wait for the partition's lock and store them.
     Wait,
 }
 
-/// A message of this session that waits in shared memory until another session stores it. Dropping a `PublishedOffer`
-/// withdraws its message, so that a failed push is not stored.
+/// This session's messages, while they wait in shared memory for another session to store them. Dropping a
+/// `PublishedOffer` withdraws the messages, so that a failed push is not stored.
 struct PublishedOffer<'s> {
     shared: &'s Shared,
     head: &'s AtomicU64,
@@ -178,8 +179,8 @@ impl PublishedOffer<'_> {
         self.head.load(SeqCst) & STATE
     }
 
-    /// Withdraws this session's message from shared memory, so that no other session can store it. Returns `false` if
-    /// another session has already started to store the message.
+    /// Withdraws this session's messages from shared memory, so that no other session can store them. Returns `false`
+    /// if another session has already started to store this session's messages.
     fn withdraw(&self) -> bool {
         let withdrawn = self.head.compare_exchange(self.tag | WAITING, 0, SeqCst, SeqCst).is_ok();
         if withdrawn {
@@ -193,7 +194,7 @@ impl Drop for PublishedOffer<'_> {
     fn drop(&mut self) {
         while self.head.load(SeqCst) != 0 && !self.withdraw() {
             match self.state() {
-                // Another session is already storing the message, so wait until that session commits or rolls back.
+                // Another session is already storing this session's messages, so wait until it commits or rolls back.
                 TAKEN | WAITING => std::thread::yield_now(),
                 _ => self.head.store(0, SeqCst),
             }
@@ -201,14 +202,14 @@ impl Drop for PublishedOffer<'_> {
     }
 }
 
-/// Asks the session that appends to the partition next to store messages, and waits for the result. `try_lock` tries
-/// to lock the partition, and returns at once if another transaction has locked it.
+/// Leaves this session's messages in shared memory, so that the next session to lock the partition can store them, and
+/// waits for the result. `try_lock` tries to lock the partition, but does not wait for the lock.
 pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) -> Offer {
     let Some(s) = shared() else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
     let Some(head) = s.heads.get(n) else { return Offer::Wait };
     let slot = s.slot(n);
-    // SAFETY: this backend has no message in shared memory yet, so no other backend reads or writes its `Slot`.
+    // SAFETY: this backend has no messages in shared memory yet, so no other backend reads or writes its `Slot`.
     unsafe { *slot.messages.get() = *messages };
     slot.pid.store(pid, SeqCst);
     slot.database.store(database::current().to_u32(), SeqCst);
@@ -222,11 +223,12 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
         match published.state() {
             DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
             RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
-            // Wait for the commit of the session that is storing the message. Ignore cancel requests, because a
-            // cancelled push must store nothing, and it is too late to withdraw the message.
+            // Another session is storing this session's messages along with its own, so wait for its commit. Ignore
+            // cancel requests, because a cancelled push must store nothing, and the session that is storing its
+            // messages can no longer be stopped.
             TAKEN if locked => std::hint::spin_loop(),
             TAKEN => wait_latch(10),
-            // No other session has started to store this session's message yet. When a partition is unlocked,
+            // No other session has started to store this session's messages yet. When a partition is unlocked,
             // `wake_next` wakes one of the sessions that wait for it. No wake-up is lost: if the partition was unlocked
             // before this session began to wait, `try_lock` succeeds.
             _ => match try_lock() {
@@ -287,7 +289,7 @@ pub fn take(pid: i64) -> Vec<Taken> {
     taken
 }
 
-/// The messages of another session that this transaction has stored, beginning at `offset`.
+/// Another session's messages that this transaction has stored in a partition, and the offset of the first one.
 pub struct Written {
     slot: usize,
     offset: i64,

@@ -14,8 +14,9 @@
 //!                         └ next
 //! ```
 //!
-//! Both 64-bit words of a change log entry contain the ring buffer's lap number, so that readers detect half-written
-//! and overwritten entries. Commits write nothing to the change log until the first session has started to read it.
+//! Each entry records in both of its 64-bit words how often the ring buffer has wrapped around, so that readers detect
+//! half-written and overwritten entries. Commits write nothing to the change log until the first session has started to
+//! read it.
 #![allow(unsafe_code)]
 
 use super::database;
@@ -23,8 +24,8 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Number of counters of the sessions that wait for a commit to a queue. Waiting sessions are counted by database oid,
-/// and several databases may share a counter.
+/// Size of the array that counts the sleeping readers of the change log. A reader's database oid selects its counter,
+/// so several databases may share one.
 const COUNTERS: usize = 64;
 /// Number of bits for a queue's id in an entry of the change log. Queue ids come from a sequence, whose values do not
 /// reach 2^48 in practice.
@@ -39,8 +40,8 @@ const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum sleep of `queen.wait_changes` when there is no shared memory, in milliseconds.
 const POLL_MS: i64 = 50;
 
-/// An entry of the change log: a queue that has changed. The entry's first word contains the database's oid and 32 bits
-/// of the ring buffer's lap number. The second word contains the queue's id and 16 bits of the lap number.
+/// An entry of the change log: a queue that has changed. The entry's two 64-bit words contain the database's oid and
+/// the queue's id. The spare 32 and 16 bits of these words count the passes through the ring buffer.
 #[repr(C)]
 struct Entry(AtomicU64, AtomicU64);
 
@@ -112,8 +113,8 @@ pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
         entry.0.store(one, SeqCst);
         entry.1.store(two, SeqCst);
     }
-    // After each quarter of the ring buffer, wake the readers in all databases, so that they catch up before entries
-    // are overwritten.
+    // Whenever another quarter of the ring buffer has been written, wake the readers in all databases, so that they
+    // catch up before entries are overwritten.
     let quarter = |number: u64| number / (ENTRIES / 4);
     if quarter(first) != quarter(first + n) {
         wake(s, |_| true);
@@ -184,8 +185,8 @@ impl Position {
             let (one, two) = (entry.0.load(SeqCst), entry.1.load(SeqCst));
             let (of, qid) = (one as u32, two & ((1 << QID_BITS) - 1));
             if (one, two) != words(*number, of, qid) {
-                // Another session is still writing this entry of the change log, or has overwritten it. Return the
-                // changed queues found so far, if any, and leave this entry to the next `read`.
+                // Another session is still writing this entry of the change log, or has overwritten it. If changed
+                // queues were already found, return them, and let the next `read` retry the unreadable entry.
                 if !queues.is_empty() {
                     break;
                 }

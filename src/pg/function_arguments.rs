@@ -81,8 +81,8 @@ impl<'a, A: Arguments<'a>, B: Arguments<'a>, C: Arguments<'a>> Arguments<'a> for
     }
 }
 
-/// The name and type that a Rust function expects for a SQL argument. A test compares the expected arguments with
-/// `pg_proc`.
+/// The name and type that a Rust function expects for a SQL argument. A test checks that the expected names and types
+/// match the SQL declarations in `pg_proc`.
 #[derive(serde::Serialize)]
 pub struct DeclaredArgument {
     name: &'static str,

@@ -96,8 +96,8 @@ struct LatestSnapshot(pg_sys::Snapshot);
 
 impl LatestSnapshot {
     fn take() -> LatestSnapshot {
-        // SAFETY: `RegisterSnapshot` returns a copy of the snapshot, and the fields of the copy may be changed. With
-        // the highest possible command id in `curcid`, the snapshot sees all changes of the current transaction.
+        // SAFETY: `RegisterSnapshot` returns a copy of the snapshot, and the fields of the copy may be changed. A
+        // snapshot with the highest possible command id (`curcid`) sees all changes of the current transaction.
         unsafe {
             let snapshot = pg_sys::RegisterSnapshot(pg_sys::GetLatestSnapshot());
             (*snapshot).curcid = pg_sys::CommandId::MAX;
@@ -284,8 +284,8 @@ impl<'t> Scan<'t> {
         let Some(xmin) = self.own_writer() else { return Writer::Committed };
         // SAFETY: `GetCurrentTransactionIdIfAny` only reads the state of this backend.
         let current = unsafe { pg_sys::GetCurrentTransactionIdIfAny() };
-        // A row with a lower XID than the current subtransaction belongs to an outer transaction, which may commit even
-        // if the subtransaction rolls back.
+        // If the row's `xmin` is lower than the current subtransaction's XID, an enclosing transaction has written the
+        // row, and may commit it even if the subtransaction rolls back.
         let is_outer = current == pg_sys::TransactionId::INVALID
             // SAFETY: `TransactionIdPrecedes` only compares two numbers.
             || unsafe { pg_sys::TransactionIdPrecedes(xmin, current) };

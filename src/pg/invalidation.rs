@@ -36,8 +36,8 @@ unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
     if relid.to_u32() == LAYOUTS[SUBSCRIPTION].known_oid() {
         CREATED_OR_DROPPED.fetch_add(1, Relaxed);
     }
-    // `known_oid` returns 0 if this backend has not looked up the table's oid yet. While the oid of the table `queue`
-    // or `partition` is unknown, assume that every invalidation concerns a queue.
+    // `known_oid` returns 0 if this backend has not looked up the table's oid yet. Until this backend knows the oids of
+    // the tables `queue` and `partition`, it must assume after every invalidation message that a queue has changed.
     let known = [LAYOUTS[QUEUE].known_oid(), LAYOUTS[PARTITION].known_oid()];
     if relid == Oid::INVALID || known.contains(&0) || known.contains(&relid.to_u32()) {
         QUEUE_GENERATION.fetch_add(1, Relaxed);

@@ -4,8 +4,8 @@
 
 use pgrx::pg_sys;
 
-/// The data structures of one index scan. Tables reuse a `ScanState`, because creating one costs more than a scan that
-/// returns one row.
+/// The data structures of one index scan. An open table keeps its `ScanState` for the next scan, because creating one
+/// costs more than a scan that returns one row.
 pub(super) struct ScanState {
     pub desc: pg_sys::IndexScanDesc,
     pub slot: *mut pg_sys::TupleTableSlot,

@@ -28,13 +28,13 @@ struct Entry {
     database: AtomicU32,
     /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
     due_at: AtomicI64,
-    /// The process number ([`my_slot`]) of the database's latest worker plus 1, or 0 if no worker has run yet.
+    /// 1 + the index of the database's latest worker in PostgreSQL's array of processes, or 0 if no worker has run yet.
     worker: AtomicU32,
 }
 
 #[repr(C)]
 struct Shared {
-    /// The launcher's process number ([`my_slot`]) plus 1, or 0 if the launcher has not started yet.
+    /// 1 + the launcher's index in PostgreSQL's array of processes, or 0 if the launcher has not started yet.
     launcher: AtomicU32,
     entries: [Entry; MAX_DATABASES],
 }
@@ -75,8 +75,8 @@ fn entry(database: Oid) -> Option<&'static Entry> {
     known.or_else(|| {
         entries.iter().find(|e| match e.database.compare_exchange(0, database, SeqCst, SeqCst) {
             Ok(_) => true,
-            // Reuse an entry that another session has just added for this database, because a duplicate entry would
-            // start workers endlessly.
+            // If another session has just added this database to the schedule, use that entry, because a second one
+            // would make the launcher start workers endlessly.
             Err(other) => other == database,
         })
     })
@@ -148,8 +148,8 @@ pub fn forget(database: Oid) {
     }
 }
 
-/// Returns each scheduled database and the time until its next background worker, soonest first. A time of zero means
-/// that the database needs a worker now.
+/// Returns each scheduled database and the time until its next background worker, soonest first. A duration of zero
+/// means that the database needs a background worker now.
 pub fn by_due_time() -> Vec<(Oid, Duration)> {
     let now = clock::now();
     let mut all: Vec<(i64, u32)> = shared()
@@ -164,8 +164,8 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
 }
 
 /// Called after the commit of a transaction that has used the broker. `due_at` is the time for which the transaction
-/// has requested a background worker, for example for a timer. A transaction that has requested no worker still adds
-/// its database to the schedule, because the extension may have been installed after the launcher started.
+/// has requested a background worker, for example for a timer. Even if the transaction needs no background worker, its
+/// database is added to the schedule, because the extension may have been installed after the launcher started.
 pub fn committed(due_at: Option<i64>) {
     if due_at.is_some() || !IS_KNOWN.replace(true) {
         bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));

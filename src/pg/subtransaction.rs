@@ -9,7 +9,8 @@ use std::panic::AssertUnwindSafe;
 
 pub enum Failure<E> {
     Returned(E),
-    /// PostgreSQL or this library raised an error. `cause` allows the caller to raise the same error again.
+    /// PostgreSQL or this library raised an error. The field `cause` keeps the caught error, so that the caller can
+    /// raise it again.
     Raised {
         sqlstate: String,
         message: String,

@@ -91,8 +91,8 @@ impl Table {
     }
 
     /// Updates a row without adding index entries. No indexed column may change, and the caller must have locked the
-    /// row. Does nothing and returns `false` if the page of `tid` is too full, or if the table has row triggers. If the
-    /// result is `false`, the caller inserts a new row and deletes the old one.
+    /// row. Does nothing and returns `false` if the row's page has no space for the new version, or if the table has
+    /// row triggers. If the result is `false`, the caller inserts a new row and deletes the old one.
     pub fn update_in_place(&self, tid: Tid, row: &[Value<'_>]) -> bool {
         // SAFETY: callers pass a row of this table, and values with the types of the table's columns.
         unsafe {
@@ -158,8 +158,8 @@ impl Table {
         self.lock_row(tid, None, strength, if_locked)
     }
 
-    /// Locks a row at a position that was read in an earlier transaction. Returns `Gone` if another row is now stored
-    /// at this position. `key` is the value of the row's first column, which must be a bigint.
+    /// Locks a row at a position that was read in an earlier transaction. Returns `Gone` if the row was deleted and
+    /// another row has taken its position. `key` is the value of the row's first column, which must be a bigint.
     pub fn lock_key(&self, tid: Tid, key: i64, strength: Strength, if_locked: IfLocked) -> Lock {
         self.lock_row(tid, Some(key), strength, if_locked)
     }
@@ -295,8 +295,8 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks the tables and indexes that an append still needs after locking its partition, so that DDL commands cannot
-    /// block the append later.
+    /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
+    /// it holds its partition's lock.
     pub fn lock_for_append(&self) {
         for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
             written.borrow().writer();

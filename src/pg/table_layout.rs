@@ -59,7 +59,7 @@ unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _h
     }
 }
 
-/// Registers the callback that clears the cached oids, when the library is loaded.
+/// When the library is loaded, registers the callback that clears the cached oids of tables and indexes.
 pub fn register() {
     // SAFETY: the callback is a plain function that is never freed.
     unsafe {

@@ -14,8 +14,8 @@ use std::ffi::{CStr, c_char};
 pub(super) enum Insertion {
     /// If a row with the same key exists, the insertion raises the error 23505.
     New,
-    /// The new row replaces a row with nearly the same index keys, which the caller deletes. PostgreSQL removes the
-    /// entries of old row versions before it splits an index page, so the index does not grow.
+    /// The inserted row is the new version of a row that the caller deletes, and has nearly the same index keys.
+    /// PostgreSQL removes the entries of old row versions before it splits an index page, so the index does not grow.
     NextState,
     /// Reports a duplicate key in this unique index, instead of waiting for another transaction or raising an error.
     IfUnique(pg_sys::Relation),
@@ -112,8 +112,8 @@ impl TableWriter {
             let mut indexes = Default::default();
             let snapshot = std::ptr::null_mut();
             pg_sys::simple_table_tuple_update((*self.relation).ri_RelationDesc, &mut tid, slot, snapshot, &mut indexes);
-            // An update that was not HOT needs new index entries. HOT fails if other transactions have filled the page,
-            // or if an administrator has indexed a changed column.
+            // An update that was not HOT needs new index entries. An update cannot be HOT if other transactions have
+            // filled the page, or if an administrator has indexed a changed column.
             match indexes as u32 {
                 0 => {}
                 TU_SUMMARIZING => _ = self.insert_index_entries(true, None, Indexes::Summarizing),
@@ -153,9 +153,9 @@ impl TableWriter {
         }
     }
 
-    /// Inserts index entries for the row in the writer's tuple slot. `same_keys` means that the row is a new version of
-    /// another row with nearly the same keys. Returns the constraints that PostgreSQL must check again at commit, and
-    /// whether the index `unique` already has the row's key.
+    /// Inserts index entries for the row in the writer's tuple slot. `same_keys` tells the indexes that the row
+    /// replaces an older version with nearly the same index keys. Returns the constraints that PostgreSQL must check
+    /// again at commit, and whether the index `unique` already has the row's key.
     unsafe fn insert_index_entries(
         &self,
         same_keys: bool,
@@ -218,9 +218,10 @@ impl TableWriter {
         }
     }
 
-    /// Calls the closure `queue` to queue `AFTER` trigger events, and then fires the triggers.
+    /// Runs a closure that collects `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
-        // Triggers can write data of other applications, so locks must be held until the commit is on disk.
+        // Triggers can write to tables outside the broker, so the transaction must keep its locks until its commit is
+        // on disk.
         transaction::note_foreign_write();
         // SAFETY: these calls begin and end the collection of trigger events, as PostgreSQL's executor does for each
         // statement.

@@ -25,7 +25,7 @@ pub fn midnight(micros: i64) -> i64 {
     start.map_or(micros, |datum| datum.value() as i64)
 }
 
-/// Formats a timestamp as ISO 8601 in UTC, always with six fractional digits, as the Queen MQ API does.
+/// Formats a timestamp as ISO 8601 in UTC with six fractional digits, for compatibility with the broker Queen MQ.
 pub fn iso(micros: i64) -> String {
     use pgrx::datum::{TimestampWithTimeZone, ToIsoString};
     let text = TimestampWithTimeZone::try_from(micros).ok().and_then(|t| t.to_iso_string_with_timezone("UTC").ok());

@@ -15,13 +15,13 @@
 //!   could let consumers get a message that a failover loses.
 //!
 //! **Pops.** If a transaction has only leased messages to a consumer, its commit does not wait for the disk. If a crash
-//! loses the lease, the messages are delivered again.
+//! loses the commit of a pop, the popped messages are delivered again.
 //!
 //! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
 //! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. A session whose commit can
 //! still fail ([`may_still_fail`]) does not let another session store its messages ([`append_offers`]), because its
-//! rollback could not remove them. If another library writes data after this module's callback, this module flushes the
-//! commit record before PostgreSQL releases the locks.
+//! rollback could not remove them. If another library's commit callback writes data after queen's has run, the
+//! transaction keeps its locks until the commit record is on disk.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
@@ -33,9 +33,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Functions of the broker that this module calls at the end of transactions and savepoints.
 pub struct Callbacks {
-    /// Called when the transaction is about to commit. An error rolls the transaction back.
+    /// Called when the transaction is about to commit. If the callback returns an error, the transaction rolls back.
     pub before_commit: fn() -> Result<()>,
-    /// Called when the transaction is about to be prepared for a two-phase commit. An error rolls the transaction back.
+    /// Called when the transaction is about to be prepared for a two-phase commit. If the callback returns an error,
+    /// the transaction rolls back.
     pub before_prepare: fn() -> Result<()>,
     /// Called when the transaction was rolled back or prepared, before the callback `ended`.
     pub rolled_back: fn(),
@@ -54,8 +55,8 @@ pub struct Callbacks {
 struct State {
     /// Whether the transaction has called a function of this extension.
     active: bool,
-    /// The number of WAL records that this backend had written when a function of the extension last returned. WAL
-    /// records written between two calls of the extension's functions show that other code has written data.
+    /// The number of WAL records that this backend had written when a function of the extension last returned. If the
+    /// backend writes WAL between two calls of the extension's functions, code outside the broker has written data.
     wal_records_seen: i64,
     /// Whether code outside of the broker has written data in this transaction.
     has_foreign_writes: bool,
@@ -65,7 +66,7 @@ struct State {
     had_to_wait: bool,
     /// Whether the broker has written something that must survive a crash, such as an acknowledgment.
     must_be_durable: bool,
-    /// Number of advisory locks on queues that this transaction has taken.
+    /// How often this transaction has locked a queue to keep it from being dropped.
     queue_locks: usize,
     partitions: Vec<i64>,
     /// The messages that this transaction has stored for other sessions.
@@ -148,8 +149,8 @@ pub fn old_snapshot() -> bool {
     unsafe { pg_sys::XactIsoLevel >= pg_sys::XACT_REPEATABLE_READ as i32 }
 }
 
-/// Returns whether the transaction can do maintenance, such as merging the counts of dead letters. Maintenance needs a
-/// transaction that may write, and whose queries see the latest commits.
+/// Returns whether the transaction can do maintenance, such as compacting the dead letter statistics. Maintenance needs
+/// a transaction that may write, and whose queries see the latest commits.
 pub fn may_clean_up() -> bool {
     // SAFETY: `XactReadOnly` and `RecoveryInProgress` only read the state of this backend.
     !old_snapshot() && unsafe { !pg_sys::XactReadOnly && !pg_sys::RecoveryInProgress() }
@@ -316,15 +317,15 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     }
 }
 
-/// Resets the recorded [`State`] of the transaction, except the fields that [`on_release`] reads after PostgreSQL has
-/// released the locks.
+/// Forgets the ended transaction, except what remains to do after its locks are released: waking consumers and flushing
+/// the commit record.
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
     with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
 
-/// Runs `work` with a snapshot when the transaction is about to end. Data that `work` writes counts as written by the
-/// broker, not by other code.
+/// Runs `work` with a snapshot when the transaction is about to end. Writes by `work` count as the broker's own, so
+/// they do not force the transaction to keep its locks until the commit is on disk.
 pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     begin_call();
     // SAFETY: the transaction is still running, and this function pops the snapshot after `work`. `work` needs the
@@ -373,8 +374,8 @@ fn waits_for_standby(level: i32) -> bool {
 /// Flushes the commit record if another library wrote data after [`choose_commit`] made the commit asynchronous.
 fn flush_for_others() {
     let written = with(|s| {
-        // The commit itself writes one WAL record. If this backend has written more than one WAL record since
-        // `choose_commit`, a commit callback of another library has written data.
+        // The commit itself writes one WAL record. Any further WAL record since queen's commit callback shows that
+        // another library's callback has written data.
         let written = s.saved_level.is_some() && wal_records() > s.wal_records_seen + 1;
         restore(s);
         written

@@ -89,7 +89,7 @@ impl Table {
         // SAFETY: the lock on the table keeps it from shrinking. If `heap_fetch` finds a row, it pins the row's page,
         // which stays pinned until `read` returns. `values` and `nulls` have an element for each column.
         unsafe {
-            // VACUUM may have shortened the table since the position was remembered.
+            // VACUUM may have truncated the row's page since this backend last found the row.
             if !self.has_page(block_of(tid))
                 || !pg_sys::heap_fetch(self.rel, &mut snapshot, &mut tuple, &mut buffer, false)
             {

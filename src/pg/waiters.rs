@@ -11,21 +11,21 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Number of hash slots to which queues are assigned. If two queues have the same hash slot, a commit to one queue also
-/// wakes the consumers that wait for the other, and these consumers sleep again.
+/// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
+/// commit to one may needlessly wake the consumers of the other, which then sleep again.
 const HASH_SLOTS: usize = 1024;
-/// Number of bits in the mask that tells for which queues a backend waits. Each bit of the mask stands for a group of
-/// hash slots, so that the mask fits into a 64-bit integer.
+/// Number of bits in the mask in which a backend records the queues that it waits for. Many queues share each bit, so
+/// that the mask fits into a 64-bit integer.
 const SLOT_GROUPS: usize = 64;
 /// The bit of [`Entry::consumers`] that is set when another backend wakes this one.
 const WOKEN: u64 = 1 << 63;
-/// The bit of [`Entry::consumers`] that is set together with [`WOKEN`] if another consumer, and not a commit, wakes the
-/// backend.
+/// The flag, set in addition to [`WOKEN`], that tells a backend that another consumer has woken it, and not a commit.
 const WOKEN_BY_CONSUMER: u64 = 1 << 61;
 /// The bits of [`Entry::consumers`] that are flags, and not part of the hash of queue and consumer group.
 const FLAGS: u64 = WOKEN | WOKEN_BY_CONSUMER | GATHERS;
-/// The bit of [`Entry::consumers`] that is set while a backend delays its pop to get a larger batch ([`gather`]).
-/// During the delay, commits wake no other consumer of the group, because this backend will pop the new messages.
+/// The bit of [`Entry::consumers`] that is set while a backend delays its pop to get a larger batch ([`gather`]). While
+/// one consumer delays its pop, commits wake no other consumer of its group, because the delayed pop will get the new
+/// messages.
 const GATHERS: u64 = 1 << 62;
 
 /// Maximum time that a consumer sleeps before it checks for messages, in milliseconds. Consumers must check regularly,
@@ -34,15 +34,16 @@ pub const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum time, in milliseconds, that a waiting consumer sleeps if commits cannot wake it, because there is no shared
 /// memory, or because one of its queues does not exist yet.
 pub const UNREGISTERED_SLEEP_MS: i64 = 50;
-/// Milliseconds between a consumer's checks whether another consumer still delays its pop to get a larger batch. Once
-/// no pop is delayed, a new message wakes the checking consumer, but an expired lease or a due message does not.
+/// Interval, in milliseconds, at which a sleeping consumer checks whether another consumer is still delaying its pop to
+/// get a larger batch. The sleeping consumer must check regularly, because nothing wakes it when a lease expires or a
+/// delayed message becomes due.
 const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
 #[repr(C)]
 struct Shared {
-    /// For each bit of the mask [`Entry::waits_for`]: the number of waiting backends that have set it.
+    /// Counts the backends that wait for each queue. Queues with the same bit in [`Entry::waits_for`] share a counter.
     waiting: [AtomicU32; SLOT_GROUPS],
-    /// For each hash slot: the number of commits that have changed a queue with this hash.
+    /// Counts the commits that have changed each queue. The array's index is a hash of the queue's id.
     commits: [AtomicU64; HASH_SLOTS],
     backends: u32,
     /// An array with one entry for each backend.
@@ -53,8 +54,8 @@ struct Shared {
 struct Entry {
     /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
-    /// A hash of the queue and the consumer group for which the backend waits, and the bits [`FLAGS`]. A backend that
-    /// waits for several queues stores 0, and every commit to these queues wakes it.
+    /// A hash of the queue and the consumer group for which the backend waits, and the bits [`FLAGS`]. The hash is 0 if
+    /// the backend waits for several queues, and every commit to one of them then wakes it.
     consumers: AtomicU64,
 }
 
@@ -124,9 +125,9 @@ pub fn wake(queues: &[(i64, usize)]) {
     }
 }
 
-/// Wakes a backend if it is still asleep, and if `consumers` is the hash of its queue and consumer group. Returns
-/// whether this call has woken the backend. A commit passes [`WOKEN`] as `flags`, and a consumer adds
-/// [`WOKEN_BY_CONSUMER`].
+/// Wakes a backend if it is still waiting for the queue and the consumer group whose hash is `consumers`. Returns
+/// whether this call has woken the backend. `flags` tells the backend who wakes it: [`WOKEN`] alone for a commit, and
+/// with [`WOKEN_BY_CONSUMER`] for another consumer.
 fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
     let is_asleep = entry.consumers.compare_exchange(consumers, consumers | flags, SeqCst, SeqCst).is_ok();
     if is_asleep {
@@ -141,10 +142,11 @@ fn wake_another(s: &Shared, consumers: u64) {
     entries.any(|(backend, entry)| wake_one(backend, entry, consumers, WOKEN | WOKEN_BY_CONSUMER));
 }
 
-/// Lets a consumer sleep until one of its queues changes. To miss no commit, the caller must first create a `Waiter` or
-/// call `arm`, then check for messages, and then call `sleep`.
+/// Lets a consumer sleep until one of its queues changes. To miss no commit, the consumer must first start watching the
+/// queues (`new` or `arm`), then check for messages, and then call `sleep`.
 pub struct Waiter {
-    /// For each queue: its hash slot, and the number of commits in this slot when `arm` was last called.
+    /// For each watched queue: the index of its commit counter, and the counter's value before the consumer last
+    /// checked for messages.
     queues: Vec<(usize, u64)>,
     /// See [`Entry::consumers`].
     consumers: u64,
@@ -188,8 +190,8 @@ impl Waiter {
         }
     }
 
-    /// Makes the next call of `sleep` return at once if a commit changes one of the queues between this call and
-    /// `sleep`.
+    /// Starts watching the queues again: if a commit changes one of them before the next `sleep`, that `sleep` returns
+    /// at once.
     pub fn arm(&mut self) {
         self.set_flags(0);
         if let Some(s) = shared() {
@@ -200,7 +202,8 @@ impl Waiter {
     }
 
     /// Sleeps until a commit changes one of the queues or `timeout_ms` has passed, but at most [`MAX_SLEEP_MS`].
-    /// Returns whether a commit has ended the sleep. Returns `false` if commits have woken only other consumers.
+    /// Returns whether a commit to one of the queues has woken this consumer. A commit that wakes only other consumers
+    /// of the group does not count.
     pub fn sleep(&self, timeout_ms: i64) -> bool {
         let longest = if self.is_registered { MAX_SLEEP_MS } else { UNREGISTERED_SLEEP_MS };
         let timeout = timeout_ms.clamp(0, longest);
@@ -237,7 +240,8 @@ impl Waiter {
         loop {
             let left = (end - super::clock::now() + 999) / 1000;
             if left <= 0 {
-                // Clear the flag, or the destructor would wake another consumer to pop instead, as after an error.
+                // Clear the flag `GATHERS`, or `drop` would assume that this consumer has failed before its pop, and
+                // wake another one.
                 self.set_flags(0);
                 return;
             }
@@ -246,8 +250,9 @@ impl Waiter {
         }
     }
 
-    /// Wakes another consumer of the group. A consumer calls this method if it has found messages that no commit has
-    /// announced, because there may be more, and the other consumers are still asleep.
+    /// Wakes another consumer of the group. A consumer calls this method if it finds messages without being woken by a
+    /// commit, for example after a lease has expired. There may be more such messages, and nothing else wakes the other
+    /// consumers for them.
     pub fn wake_another(&self) {
         if self.is_registered
             && self.consumers != 0
@@ -266,9 +271,9 @@ impl Drop for Waiter {
     }
 }
 
-/// Sleeps for `ms` milliseconds, but not past the time `end`, so that the caller's next pop gets a larger batch. During
-/// the sleep, commits to the queue wake no other consumer of the group. The caller must pop after the sleep, and call
-/// [`wake_consumer`] if messages remain.
+/// Sleeps for `ms` milliseconds, but not past the time `end`, so that the caller's next pop gets a larger batch. While
+/// the caller waits for its batch to grow, new messages wake no other consumer of its group. The caller must pop after
+/// the sleep, and call [`wake_consumer`] if messages remain.
 pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
     Waiter::new(&[qid], group).gather(ms.min((end - super::clock::now()) / 1000));
 }
@@ -280,8 +285,8 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 }
 
 /// Sleeps while another consumer of the group delays its pop ([`gather`]), but not past the time `end`. If two
-/// consumers waited for a larger batch at the same time, each would get only half of the messages. Returns `true` at
-/// once if another consumer reports that it has left messages in the queue.
+/// consumers of a group waited for messages to accumulate at the same time, each would get only half of them. Returns
+/// `true` at once if another consumer reports that it has left messages in the queue.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {
