@@ -115,8 +115,8 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     schedule::announce_worker(database);
     let started = Instant::now();
     loop {
-        // Postpone the database's next worker before doing any work, because postponing it later could overwrite an
-        // earlier start time that a session requests during the work.
+        // Set the start time of the database's next worker before doing any work, so as not to overwrite an earlier
+        // time that a session requests meanwhile.
         schedule::postpone(database);
         let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
         let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
@@ -131,9 +131,9 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     }
 }
 
-/// Subscribes a consumer group to a queue, and commits. `Search::subscribe_in_worker` starts this worker, and waits for
-/// it. The worker needs a lock timeout, because the pop that waits for it may hold a lock that it needs. PostgreSQL
-/// cannot detect a deadlock in which a session waits for a worker to end.
+/// Subscribes a consumer group to a queue, and commits. A pop starts this background worker in
+/// `Search::subscribe_in_worker`, and waits until it ends. The worker needs a lock timeout, because a pop may hold a
+/// lock while it waits for the worker. PostgreSQL's deadlock detection does not see waits for background workers.
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {

@@ -28,9 +28,9 @@ static DECRYPT_IMPORTED_PAYLOADS: Switch = Switch::new(false);
 /// The tenant of a session that does not set `queen.tenant`.
 pub const DEFAULT_TENANT: u128 = 1;
 
-/// Whether `queen.tenant` was set before the library was loaded, in which case [`tenant`] must check the permission.
+/// Whether `queen.tenant` was set before the library was loaded, when PostgreSQL could not yet check who may set it.
 static TENANT_WAS_SET: AtomicBool = AtomicBool::new(false);
-/// Whether `queen.actor` was set before the library was loaded, in which case [`actor`] must check the permission.
+/// Whether `queen.actor` was set before the library was loaded, when PostgreSQL could not yet check who may set it.
 static ACTOR_WAS_SET: AtomicBool = AtomicBool::new(false);
 
 /// Declares the extension's settings in PostgreSQL, when the library is loaded.
@@ -252,7 +252,7 @@ pub fn decrypt_imported_payloads() -> bool {
     DECRYPT_IMPORTED_PAYLOADS.get()
 }
 
-/// Returns the default options of a queue that is created through the given interface (SQL or the Queen MQ API).
+/// Returns the default options of a new queue, which depend on the API through which it is created.
 ///
 /// # Errors
 /// Returns `InvalidArgument` if `queen.default_parallel` has an unknown value.
@@ -260,8 +260,8 @@ pub fn queue_defaults(interface: Interface) -> Result<QueueOptions> {
     let defaults = QueueOptions::default_of(interface);
     Ok(match interface {
         Interface::Sql => QueueOptions { parallel: default_parallel()?, ..defaults },
-        // Do not apply `queen.default_parallel` here, because clients of the Queen MQ API expect to receive the
-        // messages of a partition in order.
+        // Do not apply `queen.default_parallel` here, because clients written for the broker Queen MQ expect to receive
+        // the messages of a partition in order.
         Interface::QueenMq => defaults,
     })
 }

@@ -16,7 +16,7 @@ use queen_core::id;
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
-/// Maximum size of a page of dead letters, in bytes. A dead letter above this size gets a page of its own.
+/// Maximum size of a page of dead letters, in bytes. A dead letter that exceeds the maximum gets a page of its own.
 const PAGE_BYTES: usize = 16 << 20;
 
 arguments! {

@@ -1,4 +1,4 @@
-//! SQL procedure that completes the messages of a consumer's previous call, waits for new messages and delivers them.
+//! SQL procedure for a consumer's loop: acknowledges the previous batch, waits for new messages and delivers them.
 
 use crate::api::{arguments, pop, wait};
 use crate::broker::choose_partitions::Search;
@@ -37,10 +37,10 @@ arguments! {
 /// have some. Without a pause between its pops, the consumer could use a whole CPU core.
 const RETRY_PAUSE_MS: i64 = 5;
 
-/// Time that a consumer reserves for completing its messages before their lease ends, in microseconds.
+/// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
 const LEASE_END_MARGIN: i64 = 250_000;
 
-/// A queue that a call of `next` has emptied, so the following call should wait for its batch to fill.
+/// A queue that `queen.next` has emptied, so that the following call should let messages accumulate before it pops.
 struct EmptiedQueue {
     queue: Queue,
     lease_end: i64,
@@ -49,7 +49,7 @@ struct EmptiedQueue {
 }
 
 thread_local! {
-    /// Set if this session's last `next` has emptied its queue.
+    /// The queue that this session's last call of `queen.next` has emptied, if any.
     static EMPTIED_QUEUE: Cell<Option<EmptiedQueue>> = const { Cell::new(None) };
 }
 
@@ -93,7 +93,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         if let Some(emptied) = emptied.filter(|_| args.lease_id.is_some() && consumer.gathers()) {
             let qid = emptied.queue.qid;
             if waiters::another_gathers(qid, &consumer.group) {
-                // Complete the messages first, because this consumer may now sleep for a long time.
+                // Acknowledge the previous batch first, because this consumer may now sleep for a long time.
                 commits.with_snapshot(|| complete(&Tables::default()))?;
                 commits.commit();
                 consumer.gather_after_first_message(qid, end);
@@ -114,13 +114,13 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             commits.commit();
             if !consumer.has_group.get() {
-                // Another transaction is creating or dropping the group. Pop again soon, because the group will not get
-                // messages that are pushed before it exists.
+                // Another transaction is creating or dropping the group. Pop again soon to create the group, because a
+                // new group may skip the messages that were pushed before it existed.
                 Waiter::new(&[], &consumer.group).sleep(waiters::UNREGISTERED_SLEEP_MS);
                 continue;
             }
             if may_have_messages {
-                // Another consumer was faster, or has popped in a transaction that is still open.
+                // Another consumer has popped the messages first, perhaps in a transaction that is still open.
                 Waiter::new(&[], &consumer.group).sleep(RETRY_PAUSE_MS);
             }
             let queues = std::slice::from_ref(&consumer.queue);
@@ -137,14 +137,14 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
     Ok(call.row(&[Value::opt_uuid(lease), Value::Text(&messages), completed.map_or(Value::Null, Value::Int8)]))
 }
 
-/// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. The wait must be
-/// shorter than the shortest lease, because the consumer's previous messages are completed only after it.
+/// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. A consumer acknowledges
+/// its previous batch only after waiting, so the wait must be shorter than any lease.
 const GATHER_LIMIT_MS: i32 = 1000;
 
 /// The default of `gather_ms`.
 const DEFAULT_GATHER_MS: i32 = 4;
-/// After a batch with this many messages, the default of `gather_ms` is halved, because even larger batches would save
-/// little CPU time.
+/// After a batch of at least this many messages, the default wait for the next batch to fill is halved, because even
+/// larger batches would save little CPU time.
 const LARGE_BATCH: i64 = 8;
 
 fn gather_ms(value: Option<i32>, last_call: Option<&EmptiedQueue>) -> Result<i32> {
@@ -175,8 +175,8 @@ impl Consumer {
         let limits = queue.options.concurrency_limits();
         let may_be_cut_short = first.attempt > 1 || limits.group > 0 || limits.partition > 0;
         if delivered >= i64::from(self.batch) || may_be_cut_short {
-            // Wake another consumer of the group, because the queue may have more messages. Pushes woke no other
-            // consumer while this one was waiting for its batch to fill.
+            // Wake another consumer of the group, because the queue may have more messages. While a consumer waits for
+            // its batch to fill, pushes do not wake the rest of its group.
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
             let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
@@ -191,8 +191,8 @@ impl Consumer {
         self.batch > 1 && self.gather_ms > 0
     }
 
-    /// Waits for a batch to fill, but first sleeps while another consumer of the group is doing so. The batch gets only
-    /// three quarters of `gather_ms` to fill, because its first message has usually arrived already.
+    /// Lets messages accumulate for the next pop, taking turns with the group's other consumers. The wait is a quarter
+    /// shorter than the argument `gather_ms`, because the first message has usually arrived already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
         let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, end);
         if !has_backlog {

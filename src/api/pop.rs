@@ -174,7 +174,7 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     };
     match mode.trim().to_ascii_lowercase().as_str() {
         "all" => Ok(Start::All),
-        // Accept four spellings of the mode `new`, because Queen MQ's clients send all of them.
+        // Accept four spellings of the mode `new`, for compatibility with clients of the broker Queen MQ.
         "new" | "new-only" | "new_only" | "newonly" => Ok(Start::New),
         _ => {
             let mode = names::cut(mode, 64);

@@ -90,7 +90,7 @@ fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
 }
 
 /// Sends a NOTICE if the library is not preloaded, because no background worker then delivers scheduled messages. Each
-/// session gets the NOTICE only once.
+/// session is told only once that the workers are missing.
 fn report_missing_workers() {
     thread_local! {
         static IS_REPORTED: Cell<bool> = const { Cell::new(false) };

@@ -55,7 +55,7 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         from: args.from.map_or(i64::MIN, |time| time.0),
         to: args.to.map_or(i64::MAX, |time| time.0),
         after: place(args.after)?,
-        // Filter by status in the closure below, which must see every message so that it can stop the search in time.
+        // Filter by status later, because the closure below must see every message to stop a long search in time.
         status: None,
         max_rows: if max_rows == 0 { 0 } else { usize::MAX },
         skip: 0,

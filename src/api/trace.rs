@@ -1,4 +1,4 @@
-//! SQL functions that write, read and delete traces.
+//! SQL functions that write, read and delete traces, the notes that consumers attach to messages.
 
 use crate::api::arguments;
 use crate::broker::message::new_message_ids;
@@ -54,7 +54,7 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
     Ok(call.value(Value::Uuid(trace.id)))
 }
 
-/// Checks the names that a consumer gives to a trace, and removes duplicate names.
+/// Checks the names by which a consumer's note on a message can be found later, and removes duplicates.
 fn distinct_names(names: Vec<Option<&str>>) -> Result<Vec<String>> {
     let mut distinct: Vec<String> = Vec::new();
     for name in names {

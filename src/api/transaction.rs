@@ -55,8 +55,8 @@ pub fn transaction_json(call: &Call, args: TransactionJsonArguments<'_>) -> Resu
     Ok(call.value(Value::Text(&respond(request, args.producer, Interface::QueenMq)?)))
 }
 
-/// Runs the pushes, acknowledgments and timer operations of a request atomically. Returns the results as JSON, in the
-/// format of the HTTP API.
+/// Pushes, acknowledges, schedules and cancels the messages of a request atomically. Returns the results as JSON, in
+/// the format of the HTTP API.
 fn respond(request: TransactionRequest<'_>, producer: Option<&str>, interface: Interface) -> Result<String> {
     let transaction_id = id::format(new_message_ids(clock::now(), 1));
     let response = match run(settings::tenant()?, request, producer, interface) {

@@ -33,8 +33,8 @@ arguments! {
     }
 }
 
-/// Returns the messages of a segment. Does not decrypt payloads, because this function does not check whether the
-/// caller may read them.
+/// Decodes a segment, the binary value that stores consecutive messages, and returns the messages. Does not decrypt
+/// payloads, because this function does not check whether the caller may read them.
 pub fn decode_segment(call: &Call, args: DecodeSegmentArguments<'_>) -> Result<Datum> {
     let segment = Segment::parse(args.segment)?;
     // Check the uncompressed size of the segment before decompressing it, because a forged segment of a few kilobytes

@@ -100,8 +100,8 @@ pub(super) fn until_ready(
         let now = clock::now();
         let with_messages = existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now));
         let mut ready: Vec<_> = with_messages.map(|queue| WatchedQueue { needs_pop_now, ..queue.clone() }).collect();
-        // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. Without that
-        // pop, the group would subscribe only after the next push, and skip the pushed message.
+        // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. If the
+        // consumer kept waiting, its group would subscribe only after the next push, and skip the pushed message.
         for before in last_check.iter().filter(|before| before.has_group) {
             let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
             if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {

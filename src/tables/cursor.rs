@@ -1,9 +1,9 @@
 //! Cursors: the position of a consumer group in a partition, and its lease.
 //!
-//! To change a cursor, this module updates its row in place, which needs no new index entry. If a cursor's page is
-//! full, this module inserts a new row with the next `seq`, and deletes the old one. Pages run out of space while
-//! another session holds an old snapshot, because PostgreSQL then keeps all versions of a row. A lookup starts at the
-//! cursor's highest `seq`, so it reads at most one page of old row versions.
+//! To change a cursor, this module updates its row in place, which needs no new index entry. If the heap page with a
+//! cursor's row is full, this module inserts a new row with the next sequence number (`seq`), and deletes the old one.
+//! Pages run out of space while another session holds an old snapshot, because PostgreSQL then keeps all versions of a
+//! row. A lookup starts at the cursor's newest row, so it reads at most one page of old row versions.
 
 use crate::pg::advisory_lock::{Creation, lock, unlock};
 use crate::pg::datum::Value;
@@ -34,12 +34,12 @@ pub struct Cursor {
     pub failing_since: Option<i64>,
     /// Time at which the pause after a failure ends, or `None` if there is no pause.
     pub not_before: Option<i64>,
-    /// The time at which pops should next check this partition, copied from the group's delivery hint. Another
-    /// transaction may have rescheduled or deleted the hint since the last pop.
+    /// The time at which the group's pops should next check this partition for messages, copied from the table `ready`.
+    /// Since the last pop, another transaction may have rescheduled or cancelled the next check of the partition.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
-    /// The lease id under which this cursor is indexed, or `None` if it is not indexed by lease.
+    /// The lease id by which an index lookup finds this cursor, or `None` if the index of leases has no id for it.
     indexed_lease: Option<u128>,
 }
 
@@ -70,9 +70,8 @@ impl Cursor {
         self.lease.as_ref().filter(|l| l.expires_at > self.lease_clock(now))
     }
 
-    /// Returns the time to use as "now" when checking whether the lease has expired. If the running transaction has
-    /// created or renewed the lease, the returned time is always before the lease's end. A lease cannot expire during
-    /// the transaction that created it, because the locked cursor keeps other consumers out.
+    /// Returns the time to use as "now" when checking whether the lease has expired. A lease cannot expire during the
+    /// transaction that created or renewed it, because the locked cursor keeps other consumers out.
     pub fn lease_clock(&self, now: i64) -> i64 {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
@@ -86,22 +85,23 @@ impl Cursor {
         OWN_LEASES.with_borrow(|own| own.contains(&(self.gid, self.pid, lease.id)))
     }
 
-    /// Returns the time at which the lease, or the pause after a failure, ends. Returns `None` if the cursor has
-    /// neither lease nor pause. If the group pops without naming a partition, a delivery hint makes its pops check this
-    /// partition no later than the returned time.
+    /// Returns the end time of the lease, or of the pause before a failed message is retried. Returns `None` if the
+    /// cursor has neither a lease nor a retry pause. If the group pops without naming a partition, its pops check this
+    /// partition again no later than the end of the lease or retry pause.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
 
-    /// Returns the time until which the group gets no messages because of a lease or a pause. Returns `None` if there
-    /// is no lease or pause, or if it has ended.
+    /// Returns the time until which a lease or a retry pause blocks the partition for the group. Returns `None` if no
+    /// lease or retry pause is in effect.
     pub fn busy_until(&self, now: i64) -> Option<i64> {
         self.hinted_at().filter(|&time| time > now)
     }
 
-    /// Returns the time until which the group gets no messages of the partition because of a lease or a pause. Returns
-    /// `None` if there is no lease or pause, or if `due_at` differs from [`Cursor::hint_at`]. Until the returned time,
-    /// pops can skip the partition without rescheduling their next check of it.
+    /// Returns the time until which a lease or a retry pause blocks the partition for the group. Returns `None` if the
+    /// partition is not blocked, or if the cursor has recorded another time than `due_at` for the next check for
+    /// messages. While a lease or retry pause lasts, pops can skip the partition without rescheduling their next check
+    /// for messages.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
@@ -146,7 +146,7 @@ pub enum LockedCursor {
 /// Locks the cursor of a group in a partition, so that the caller can change it.
 ///
 /// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition key. The lock order
-/// uses group names, because a lease can span queues, and a group has a different key in each queue.
+/// uses a group's name, not its key, because a lease can span queues, and the key differs in each queue.
 pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
     lock_unless(tables, gid, pid, if_locked, |_| false)
 }
@@ -262,8 +262,8 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
-/// Returns the last leased offset, if another transaction has leased messages of the partition to the group. For an
-/// uncommitted lease, whose size is unknown, returns the first offset after the cursor.
+/// Returns the last leased offset, if another transaction has leased messages of the partition to the group. The end of
+/// an uncommitted lease is unknown, so the first offset after the cursor is returned instead.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
@@ -293,8 +293,8 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If there is no new row version, the updating transaction has just ended. To be safe, assume that it has
-            // acknowledged all messages.
+            // If there is no new row version, the updating transaction has just ended. To be safe, assume that the
+            // update of the cursor has acknowledged all messages.
             any |= !has_new_row && !has_new_version;
         }
         any

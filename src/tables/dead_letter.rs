@@ -13,8 +13,8 @@ use queen_core::classify::Class;
 use queen_core::segment::transaction_hash;
 
 /// Returns whether the group already has a dead letter for this message. If another transaction is inserting or
-/// deleting this dead letter, waits until that transaction ends. To avoid deadlocks, does not wait for a transaction
-/// that only updates the group's dead letter for this message.
+/// deleting this dead letter, waits until that transaction ends. Does not wait for a transaction that only updates the
+/// dead letter, because waiting could deadlock.
 fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();
     loop {
@@ -99,8 +99,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The [`kind`] hashes that this dead letter would have in each failure class, because earlier dead letters with
-    /// the same error may have another class.
+    /// The hashes ([`kind`]) under which dead letters with this error are indexed. There is one hash per failure class,
+    /// because the same error may have been classified differently before.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,
@@ -117,9 +117,9 @@ impl Cause {
 }
 
 /// Counts the group's dead letters with the same cause that were created at or after `since`, with any status. Stops
-/// counting at `enough`. Returns 0 if the dead letter from which `cause` was created no longer exists.
+/// counting at `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
 pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
-    // The query makes one index lookup per kind and status, so it reads no dead letters from before `since`.
+    // One index lookup per kind of failure and status avoids reading dead letters from before the time `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
           CROSS JOIN LATERAL (SELECT FROM queen.dead_letter_record r \
                                WHERE r.kind = k.kind AND r.status = s.status COLLATE \"C\" AND r.failed_at >= $4 LIMIT $5) one \
@@ -203,13 +203,13 @@ pub struct Page {
     pub skip: i32,
 }
 
-/// [`list`] always uses the index on `kind` if it expects to read at most this many entries there.
+/// Number of entries up to which [`list`] always reads the index on `kind`, instead of scanning dead letters by time.
 const CHEAP_ENTRIES: i64 = 5_000;
 
 /// Returns the dead letters that match a filter, newest failure first.
 ///
-/// Either looks up each matching [`kind`] in an index, or scans the tenant's dead letters from the newest until enough
-/// match. Uses the counts in the table `dlq_tally` to choose the faster query.
+/// Either makes one index lookup per matching [`kind`] of failure, or scans all of the tenant's dead letters, newest
+/// first, until enough match. Uses the counts in the table `dlq_tally` to choose the faster query.
 pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     let kinds = dlq_tally::kinds(tenant, filter);
     let wanted = i64::from(page.limit) + i64::from(page.skip);

@@ -45,12 +45,12 @@ pub struct Record {
     pub hops: i32,
 }
 
-/// The value of `redaction` for a dead letter whose content is complete.
+/// The value of the column `redaction` for a dead letter that stores its payload and headers unchanged.
 pub const NOT_REDACTED: &str = "none";
-/// The value of `redaction` for a dead letter whose payload, headers, error and reason are redacted.
+/// The value of the column `redaction` if sensitive data is hidden in the payload, headers, error and reason.
 pub const REDACTED: &str = "redacted";
-/// The value of `redaction` for a dead letter whose headers, error and reason are redacted, and whose payload is
-/// complete but encrypted.
+/// The value of the column `redaction` if the payload is complete but encrypted, and sensitive data is hidden in the
+/// headers, error and reason.
 pub const ENCRYPTED: &str = "encrypted";
 /// The status of a new dead letter, until its replay is approved or done, or until an operator discards it.
 pub const PENDING: &str = "pending";

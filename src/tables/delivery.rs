@@ -1,5 +1,6 @@
-//! Stores deliveries. A delivery is a row with the offsets of consecutive messages that a group has received, but not
-//! finished with. The table is used only for parallel partitions, on which several consumers of a group work at once.
+//! Each row of the table `delivery` has the offsets of consecutive messages that a group's consumers have received, but
+//! not finished with. The table is used only for parallel partitions, on which several consumers of a group work at
+//! once.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -144,18 +145,18 @@ pub fn first_due_after(tables: &Tables, gid: i64, pid: i64, time: i64) -> Option
 
 fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
-    // A scan without a snapshot could miss some of the rows that another transaction replaces to renew their lease.
+    // Use a snapshot, because the scan could otherwise miss rows that a concurrent lease renewal replaces.
     let mut scan = table.scan(index, keys, Visibility::LatestSnapshot);
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
     found.sort_unstable_by_key(|delivery| (delivery.pid, delivery.lease, delivery.first));
     found
 }
 
-/// Maximum time by which a new row's `due_at` is expected to lie in the past, in microseconds. The messages of a row
-/// that is dated further back may not be redelivered until the next full scan.
+/// How far into the past a scan for messages to redeliver looks for newly written rows, in microseconds. If a new row's
+/// `due_at` lies too far in the past, its messages may not be redelivered until a scan reads all rows again.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full scans for a group's messages to redeliver in a partition, in microseconds. Slow full
-/// scans run less often, so that they take at most 5% of a backend's time.
+/// Minimum time between two full scans for a group's messages to redeliver in a partition, in microseconds. The
+/// interval between full scans grows with their duration, so that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 /// The `due_at` at which this backend's next scan for messages to redeliver starts. Most scans skip the start of the
@@ -177,11 +178,11 @@ pub fn forget_scan_starts() {
     FIRST_LEASE.set((0, 0));
 }
 
-/// The messages of a parallel partition that can be redelivered now.
+/// The messages of a partition that can be redelivered now.
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
-    /// Whether more messages may be due, because [`due`] reached its `limit` or skipped rows that are in use.
+    /// Whether more messages may await redelivery, because the search reached its limit or skipped uncommitted changes.
     pub more: bool,
 }
 
@@ -234,8 +235,7 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
 struct AtWorkInPartition {
     pid: i64,
     messages: i64,
-    /// The next time to check the partition's concurrency limit: when a lease ends, or when an open transaction may
-    /// have rolled back.
+    /// The next time at which fewer messages may be in progress, because a lease ends or a pop may have rolled back.
     next_end: i64,
 }
 
@@ -249,7 +249,7 @@ impl AtWork {
         i64::from(limit) - self.of(pid).map(|one| one.messages).sum::<i64>()
     }
 
-    /// Returns the time at which the group may be able to process more messages.
+    /// Returns the next time at which the group may drop below its limit of messages in progress.
     pub fn next_end(&self, pid: Option<i64>) -> Option<i64> {
         self.of(pid).map(|one| one.next_end).min()
     }
@@ -268,8 +268,8 @@ impl AtWork {
 const RECHECK: i64 = 1_000_000;
 
 thread_local! {
-    /// The lease id at which the next scan of leases starts, and the time of the next full scan. Most scans skip the
-    /// start of the index, where ended leases pile up while an old snapshot blocks VACUUM.
+    /// The lease id at which the next scan for active leases starts, and when to read the whole index again. Most scans
+    /// skip the start of the index, where ended leases pile up while an old snapshot blocks VACUUM.
     static FIRST_LEASE: Cell<(u128, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -283,7 +283,8 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
     // Scan the table twice, because each scan can miss rows. The scan with `IncludingUncommitted` may miss a row whose
-    // lease is being renewed. The scan with `LatestSnapshot` misses rows that running transactions have inserted.
+    // lease is being renewed. A scan with a snapshot (`LatestSnapshot`) misses rows that running transactions have
+    // inserted.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -330,7 +331,8 @@ pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
         }
         for delivery in &found {
             if lock(tables, delivery, IfLocked::Wait) != Lock::Held {
-                // Another transaction may have replaced this row. Start over, to keep the lock order.
+                // Another transaction may have replaced this row. Read and lock the rows again from the first, because
+                // locking them out of order could deadlock.
                 break;
             }
             delete(tables, delivery);

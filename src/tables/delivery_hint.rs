@@ -1,10 +1,10 @@
 //! Delivery hints: rows that tell pops in which partitions a group may find messages, sorted by time. Only
-//! `broker/delivery_hints.rs` writes delivery hints.
+//! `broker/delivery_hints.rs` writes to this module's table.
 //!
-//! While an old snapshot blocks VACUUM, deleted delivery hints pile up in the index and slow scans down. To skip
-//! deleted delivery hints, each backend remembers where a group's live hints begin, and starts its next scan there.
-//! Skipping the start of the index is safe, because new rows are not dated in the past. From time to time, a backend
-//! still scans all delivery hints of a group, because it could otherwise miss one after the clock was set back.
+//! While an old snapshot blocks VACUUM, deleted rows pile up in the index and slow scans down. To skip deleted rows,
+//! each backend remembers where a group's live rows begin in the index, and starts its next scan there. A scan that
+//! skips the oldest index entries misses no new rows, because new rows are not dated in the past. From time to time, a
+//! backend still scans all rows of a group, because it could otherwise miss one after the clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
@@ -15,15 +15,15 @@ use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// When other sessions first see a new delivery hint, its `due_at` is at most this many microseconds in the past.
+/// When other sessions first see a new row, its time `due_at` is at most this many microseconds in the past.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full scans of a group's delivery hints, in microseconds. Slow full scans run less often, so
-/// that they take at most 5% of a backend's time.
+/// Minimum time between two scans of all of a group's rows, in microseconds. The interval between full scans grows with
+/// their duration, so that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
-    /// The group has no delivery hints with a time before `from`.
+    /// The next scan can start at this time, because none of the group's rows is due earlier.
     from: i64,
     full_scan_at: i64,
 }
@@ -44,7 +44,7 @@ impl HintScan {
         HintScan { gid, started, from, start }
     }
 
-    /// Ends the scan, and remembers that the group has no delivery hints with a time before `lowest`.
+    /// Ends the scan, and remembers that the group's next scan can skip all times before `lowest`.
     fn end(self, lowest: i64) {
         let ended = clock::now();
         let full_scan_at = match self.from {
@@ -60,23 +60,22 @@ impl HintScan {
     }
 }
 
-/// Time after which a search for delivery hints counts as slow, in microseconds.
+/// Duration above which an index scan counts as slow, so that later scans are shortened or skipped, in microseconds.
 const SLOW_SCAN: i64 = 500;
-/// Approximate time that it takes to look up the delivery hints of one group, in microseconds.
+/// Approximate duration of an index lookup for one consumer group, in microseconds.
 const LOOKUP_TIME: i64 = 5;
-/// How far [`earliest_of_all`] looks ahead while searches for delivery hints are slow, in microseconds.
+/// How far into the future [`earliest_of_all`] searches while an unlimited search takes too long, in microseconds.
 const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
     static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
-    /// For each group whose last search was slow, the time until which [`earliest_of_all`] looks only [`SHORT_RANGE`]
-    /// ahead.
+    /// For each group, the time until which [`earliest_of_all`] limits its index scans because they took too long.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
-    /// The time until which [`next_group`] suspends its searches, and whether its last search was slow.
+    /// The time until which [`next_group`] does not scan the index, and whether its last scan took too long.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
 }
 
-/// After a rollback, makes the next scans read all delivery hints, because the rollback may have restored deleted ones.
+/// After a rollback, makes the next scans read all of a group's rows, because deleted ones may have been restored.
 pub fn forget_scan_starts() {
     SCAN_STARTS.with_borrow_mut(HashMap::clear);
 }
@@ -91,7 +90,7 @@ pub struct Hint {
 }
 
 impl Hint {
-    /// If this hint asks pops to check all partitions above some key, returns that key.
+    /// If this row tells pops to look for messages in all partitions above some partition key, returns that key.
     pub fn sweep_after(&self) -> Option<i64> {
         (self.pid < 0).then(|| -1 - self.pid)
     }
@@ -103,8 +102,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // Other backends' scans may skip a row that is dated too far in the past, so in that case insert another one
-        // with the current time.
+        // If the new row's time is already so far in the past that other backends' scans may skip it, insert another
+        // row with the current time.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -113,12 +112,12 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     }
 }
 
-/// Writes a delivery hint that makes the group's pops check all partitions with a key above `after`.
+/// Makes the group's pops look for messages in all partitions with a key above `after`.
 pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
 
-/// Returns the delivery hint with exactly this group, time and partition, unless another transaction is changing it.
+/// Returns the row with exactly this group, time and partition, unless another transaction is changing it.
 pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
@@ -131,7 +130,7 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     None
 }
 
-/// Deletes the delivery hint with exactly this group, time and partition, unless another transaction is changing it.
+/// Deletes the row with exactly this group, time and partition, unless another transaction is changing it.
 pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
@@ -158,7 +157,7 @@ fn take(table: &crate::pg::table::Table, tid: Tid) -> bool {
     held
 }
 
-/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the delivery hint.
+/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted its row.
 pub fn delete(tables: &Tables, hint: &Hint) -> bool {
     take(&tables.ready().borrow(), hint.tid)
 }
@@ -176,7 +175,7 @@ fn delete_where(condition: &str, key: i64) {
     spi::execute("deleting delivery hints", &statement, &[key.into()]);
 }
 
-/// Deletes the delivery hints of groups and partitions that no longer exist.
+/// Deletes the rows of groups and partitions that no longer exist.
 pub fn delete_orphans() -> i64 {
     subscription::delete_rows_without_group("ready") + partition::delete_rows_without_partition("ready")
 }
@@ -184,19 +183,19 @@ pub fn delete_orphans() -> i64 {
 /// A delivery hint whose time `due_at` has come, so the group may find messages now.
 pub struct DueHint {
     pub hint: Hint,
-    /// Set if another transaction is inserting or deleting the delivery hint. While the hint is being changed, the
-    /// caller may read its partition, but must not delete the hint.
+    /// Set if another transaction is inserting or deleting this row. The caller must not delete a row that another
+    /// transaction is changing, but may read the partition that the row names.
     pub in_progress: Option<InProgress>,
-    /// Whether other delivery hints of the group may be due, too.
+    /// Whether the group may have more partitions to check for messages now.
     pub others_wait: bool,
-    /// Whether this is the group's oldest delivery hint.
+    /// Whether this is the group's row with the earliest time `due_at`.
     pub is_oldest: bool,
     /// The latest `due_at` that this call of [`each_due`] reads.
     pub visited_until: i64,
 }
 
-/// Calls `visit` with each of the group's delivery hints that is due at `now`, oldest first, until `visit` returns
-/// `false`.
+/// Calls `visit` with each row that tells the group to check for messages by the time `now`, oldest first, until
+/// `visit` returns `false`.
 pub fn each_due<E>(
     tables: &Tables,
     gid: i64,
@@ -206,7 +205,7 @@ pub fn each_due<E>(
     let mut limit = 8;
     let scan = HintScan::begin(gid);
     let mut from = (scan.from, i64::MIN);
-    // The time before which the group has no delivery hints, and can get no new ones.
+    // The next scan can start at this time, because no existing or future row of the group is due earlier.
     let mut lowest = scan.started - MAX_WRITE_DELAY;
     let mut enough = false;
     let mut is_oldest = true;
@@ -252,7 +251,7 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the group's delivery hints that became due at or before the time `since`.
+/// Returns the rows that tell the group to check for messages at or before the time `since`.
 pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
@@ -261,12 +260,12 @@ pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
         .collect()
 }
 
-/// Returns the first group at or after `gid` that may have delivery hints, so that the caller can skip groups without
-/// messages. Returns `i64::MAX` if no group at or after `gid` has delivery hints. `candidates` is the number of groups
-/// that the caller would have to look up without this function.
+/// Returns the first group with a key of at least `gid` that may have messages to read, now or later, so that the
+/// caller can skip the others. Returns `i64::MAX` if no group with a key of at least `gid` has a partition to check for
+/// messages. `candidates` is the number of groups that the caller would otherwise check for messages one by one.
 ///
-/// The search can be slow while an old snapshot keeps VACUUM from removing deleted delivery hints. After two slow
-/// searches, this function stops searching for some time, so the caller must check every group.
+/// The index scan can be slow while an old snapshot keeps VACUUM from removing deleted rows. If two scans in a row take
+/// too long, this function skips no groups for some time, so the caller must check each one for messages.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
@@ -283,10 +282,11 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     found
 }
 
-/// Returns the time of the group's earliest delivery hint. Returns `None` if the group has no delivery hints.
+/// Returns the earliest time at which the group should check a partition for messages. Returns `None` if the group has
+/// no partition to check, now or later.
 ///
-/// After two slow searches, this function temporarily looks only [`SHORT_RANGE`] ahead. If a search limited to
-/// [`SHORT_RANGE`] finds nothing, returns the end of that range.
+/// If two index scans in a row take too long, this function temporarily searches only the next second
+/// ([`SHORT_RANGE`]). If a search of only the next second finds nothing, returns the end of that second.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     let begun = clock::now();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
@@ -301,14 +301,14 @@ pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
         } else if let Some(until) = f.get_mut(&gid) {
             *until = ended + (ended - begun) * 20;
         } else {
-            // Ignore the first slow search, because the operating system may only have suspended this process.
+            // Do not react to a single slow scan, because the operating system may only have suspended this process.
             f.insert(gid, ended);
         }
     });
     found
 }
 
-/// Returns the time of the group's first delivery hint in the range `(after, upto]`, if there is one.
+/// Returns the first time in `(after, upto]` at which the group should check a partition for messages, if there is one.
 pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Option<i64> {
     let table = tables.ready().borrow();
     let keys = [
@@ -319,10 +319,10 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
 
-/// Returns the time of the group's earliest delivery hint. Returns `None` if the group has no delivery hint with a time
-/// up to `upto`.
+/// Returns the earliest time at which the group should check a partition for messages. Returns `None` if the group has
+/// no partition to check up to the time `upto`.
 ///
-/// Stopping at `upto` avoids reading the deleted delivery hints that pile up while an old snapshot blocks VACUUM.
+/// Ending the scan at the time `upto` avoids reading deleted rows, which pile up while an old snapshot blocks VACUUM.
 pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
     let hint_scan = HintScan::begin(gid);
     let mut lowest = hint_scan.started - MAX_WRITE_DELAY;
@@ -337,8 +337,8 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
             lowest = lowest.min(due_at);
-            // Ignore delivery hints that another transaction has not committed yet, because that transaction wakes the
-            // waiting consumers when it commits.
+            // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
+            // consumers when it commits.
             if !matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
                 found = Some(due_at);
                 break;

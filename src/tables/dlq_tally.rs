@@ -1,6 +1,6 @@
 //! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text).
 //! Transactions insert delta rows instead of updating a count, so that they do not wait for each other. Automatic
-//! maintenance and readers of the counts merge the delta rows of each kind of dead letter.
+//! maintenance and queries of the counts later sum up the inserted rows, and replace them with their totals.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
@@ -13,7 +13,7 @@ use crate::tables::dead_letter_record::Record;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
-/// A query of the dead letter counts also merges their rows once about this many are unmerged.
+/// Approximate number of surplus rows at which a query of the dead letter counts also compacts their table.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 
 /// The number of dead letters with the same queue, group, error and status.
@@ -47,8 +47,7 @@ pub fn count_filed(tables: &Tables, r: &Record, kind: u128) {
     ]);
 }
 
-/// Returns how many dead letters match a filter, separately for each kind (dead letters with the same queue, group and
-/// error).
+/// Counts the dead letters that match a filter, grouped by queue, consumer group, error and status.
 pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
     let mut kinds = Kinds { found: Vec::new(), total: 0 };
     let (mut rows, mut groups) = (0, 0);
@@ -82,9 +81,9 @@ pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
     kinds
 }
 
-/// Merges the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. `rows` is
-/// the number of rows that the caller has read, and `groups` is how many would remain after merging. The table
-/// `dlq_tally_filed` counts new dead letters, and has no index, so that inserts are fast.
+/// Merges the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. The caller
+/// has read `rows` rows of counts, which merging would reduce to `groups` rows. The table `dlq_tally_filed` counts new
+/// dead letters, and has no index, so that inserts are fast.
 fn merge_if_needed(rows: i64, groups: i64) {
     if transaction::may_clean_up() && (rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed()) {
         merge();
@@ -96,8 +95,9 @@ fn has_many_filed() -> bool {
     !spi::select("reading the counts of dead letters", statement, &[MAX_UNMERGED_ROWS.into()], |_| Ok(())).is_empty()
 }
 
-/// Merges the counts of dead letters with the same kind, status and minute into one row. Per-minute counts that are
-/// over an hour old are merged into one total per kind and status. Does nothing if another session is merging counts.
+/// Merges the counts of dead letters with the same kind, status and minute into one row. Counts that are over an hour
+/// old are no longer kept per minute, but as one total per kind of failure and status. Does nothing if another session
+/// is merging counts.
 pub fn merge() {
     if !lock(Creation::Tally, IfLocked::Skip) {
         return;

@@ -1,6 +1,6 @@
-//! Reads and writes the table `parallel_cursor`, which tracks the messages that a group has received from a parallel
-//! partition (see [`queen_core::parallel::Received`]). If a cursor has several rows, the one with the highest `seq` is
-//! current, even if it is uncommitted.
+//! The table `parallel_cursor` tracks which messages pops have handed out from a parallel partition, on which several
+//! consumers of a group work at once (see [`queen_core::parallel::Received`]). If a cursor has several rows, the one
+//! with the highest `seq` is current, even if it is uncommitted.
 
 use crate::pg::advisory_lock::{Creation, lock, share, unlock_shared};
 use crate::pg::datum::Value;
@@ -20,7 +20,7 @@ thread_local! {
 }
 
 /// Returns whether several consumers of the group may work on the partition at the same time. Always returns `false`
-/// for a group that gets only the newest message of each partition (conflation).
+/// for a group that is set to skip all but the newest message of each partition.
 pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
     queue.options.parallel.includes(&partition.name) && !group.conflation
 }
@@ -41,8 +41,8 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
     table.scan(0, &keys, visibility)
 }
 
-/// Calls `visit` with each row of the group's cursor in a parallel partition, newest first, until `visit` returns
-/// `false`. Includes uncommitted rows.
+/// Calls `visit` with each row of the group's cursor in the partition, newest first, until `visit` returns `false`.
+/// Includes uncommitted rows.
 fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bool) {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
@@ -66,7 +66,7 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     }
 }
 
-/// Returns the newest row of the group's cursor, or `None` if the group has not read this parallel partition yet.
+/// Returns the newest row of the group's cursor, or `None` if the group has not read this partition yet.
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, |row| {
@@ -113,8 +113,8 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
     drained
 }
 
-/// Inserts a new row for the group's cursor in a parallel partition, and deletes the rows in `replaced`. The caller
-/// holds a lock that keeps other sessions from writing the same cursor.
+/// Inserts a new row for the group's cursor in the partition, and deletes the rows in `replaced`. The caller holds a
+/// lock that keeps other sessions from writing the same cursor.
 pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[Tid]) {
     let table = tables.parallel_cursor().borrow();
     let taken = next.taken_to_bytes();
@@ -135,9 +135,9 @@ pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
-/// Deletes outdated rows of the table `parallel_cursor`. An outdated row remains if the transaction that deleted the
-/// row was rolled back. Skips rows that running transactions have deleted, because consumers may keep their
-/// transactions open for long.
+/// Deletes outdated rows of the table `parallel_cursor`. A cursor's old row reappears if the transaction that deleted
+/// it is rolled back. Skips rows that running transactions have deleted, because consumers may keep their transactions
+/// open for long.
 pub fn remove_outdated() -> i64 {
     spi::as_owner(|client| {
         client
@@ -161,14 +161,15 @@ pub fn remove_orphans() -> i64 {
         + partition::delete_rows_without_partition("parallel_cursor")
 }
 
-/// Moves a group to the offset `upto` in a parallel partition. The caller has called [`lock_alone`].
+/// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller has
+/// called [`lock_alone`].
 pub fn replace_all(tables: &Tables, gid: i64, pid: i64, upto: i64) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);
 }
 
-/// Deletes a group's cursor in a parallel partition. The caller has called [`lock_alone`].
+/// Deletes a group's cursor in the partition. The caller has called [`lock_alone`].
 pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
@@ -186,8 +187,8 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Prevents other pops of the group in all parallel partitions until this transaction ends. Waits for all other open
-/// transactions in which the group has popped from this partition.
+/// Until this transaction ends, keeps the group's other pops out of all partitions that its consumers read in parallel.
+/// Waits for all other open transactions in which the group has popped from this partition.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
@@ -195,7 +196,7 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction has called [`lock_alone`], so that the group's pops skip parallel partitions.
+/// Returns whether another transaction has locked the group's cursors against pops with [`lock_alone`].
 pub fn is_being_moved(gid: i64) -> bool {
     let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
     if is_free {
@@ -215,11 +216,12 @@ fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
     None
 }
 
-/// Returns the parallel partitions in which a group has a cursor, committed or not.
+/// Returns the partitions for which a group has a row in the table `parallel_cursor`, committed or not.
 pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
-    // The first scan may miss a row that a pop is replacing, and the second one misses uncommitted rows.
+    // Scan twice, because `IncludingUncommitted` may miss a row that a pop is replacing, and `LatestSnapshot` misses
+    // uncommitted rows.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], visibility);
         found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))));
@@ -229,7 +231,7 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     found
 }
 
-/// Returns whether any group has a cursor in a parallel partition of the queue, committed or not.
+/// Returns whether any group of the queue has a row in the table `parallel_cursor`, committed or not.
 pub fn any_of_queue(tables: &Tables, qid: i64) -> bool {
     subscription::of_queue(tables, qid).iter().any(|group| !of_group(tables, group.gid).is_empty())
 }

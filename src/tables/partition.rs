@@ -133,8 +133,8 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 /// Returns the partition with this name, and creates it if it does not exist. If another transaction is creating the
 /// partition, waits until that transaction ends. The caller has called [`prevent_drop`].
 ///
-/// Invariant: the partitions of a queue are inserted in the order of their keys. A pop that checks all partitions in
-/// key order, including uncommitted ones, therefore cannot miss one that is being created.
+/// Invariant: the partitions of a queue are inserted in the order of their keys, so that a pop that scans them in that
+/// order, including uncommitted ones, cannot miss one that is being created.
 pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     loop {
         lock(Creation::PartitionKey(qid), IfLocked::Wait);
@@ -193,14 +193,14 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 /// locked.
 pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
     spi::as_owner(|client| {
-        // Ignore negative partition keys, with which delivery hints refer to a whole range of partitions.
+        // Ignore rows with a negative partition key, which stands for a whole range of partitions.
         let gone = format!(
             "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
               AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"
         );
         let mut pids = Vec::new();
         for row in client.select(&gone, None, &[])? {
-            // Keep the rows of a partition that another transaction is creating.
+            // Do not mistake a partition that another transaction is still creating for a dropped one.
             pids.extend(row["pid"].value::<i64>()?.filter(|&pid| !is_known(&Tables::default(), pid)));
         }
         if pids.is_empty() {

@@ -156,8 +156,8 @@ fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> 
     None
 }
 
-/// Returns the queue with this name. If the queue does not exist, creates it with the default options of `interface`
-/// (the SQL functions or the Queen MQ API).
+/// Returns the queue with this name. If the queue does not exist, creates it with the default options of the API that
+/// the client uses (`interface`).
 ///
 /// Unlocks the queue's name right after the insert, so that creating thousands of queues does not fill PostgreSQL's
 /// lock table.
@@ -205,7 +205,7 @@ pub fn set_options(qid: i64, options: &QueueOptions) {
     spi::execute("updating queue options", statement, &[qid.into(), text.as_str().into()]);
 }
 
-/// Counts duplicates that were detected only at commit, after their pushes had already returned.
+/// Adds to the queue's count of duplicate messages that were detected only at commit, after their pushes had returned.
 pub fn count_duplicates(tables: &Tables, tenant: u128, name: &str, pushes: i64) -> Result<()> {
     if let Some(queue) = find(tables, tenant, name)? {
         tables.dropped_duplicate().borrow().insert(&[Value::Int8(queue.qid), Value::Int8(pushes)]);

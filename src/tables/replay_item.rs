@@ -38,7 +38,7 @@ pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
 
 /// Stores the outcomes of replays, adds them to the counts of their replay plan, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
-    // The range condition on `i.n` keeps PostgreSQL from reading all items of the replay plan.
+    // Limit the range of item numbers (`i.n`), so that PostgreSQL does not read all items of the replay plan.
     let statement = "WITH outcome AS MATERIALIZED ( \
               SELECT * FROM jsonb_to_recordset($3) o (n int, state text, error text, detail jsonb)), \
               item AS ( \

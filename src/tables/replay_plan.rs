@@ -11,7 +11,7 @@ use serde_json::Value;
 /// that have not ended.
 const LIVE: &str =
     "p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done') AND ($1 IS NULL OR p.tenant = $1)";
-/// The SQL condition for replay plans that continue by themselves at the time `next_at`, without an operator.
+/// The SQL condition for replay plans whose next batch starts automatically, at the time in the column `next_at`.
 const ACTIVE: &str = "(p.state = 'running' OR p.state = 'canary_done' AND p.auto_widen)";
 
 fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
@@ -74,8 +74,8 @@ pub fn next_at(tenant: Option<u128>) -> Option<i64> {
     spi::query("reading replay plans", &statement, &[tenant.map(uuid).into()], |row| read_time(&row[1])).pop()?
 }
 
-/// Returns the id of an approved replay plan that replays this dead letter to this destination, or `None` if there is
-/// no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload.
+/// Returns the id of an approved plan to replay this dead letter into the given queue and partition, or `None` if there
+/// is no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload.
 pub fn find_approval(
     dlq_id: u128,
     to_queue: Option<&str>,
@@ -93,8 +93,8 @@ pub fn find_approval(
     spi::query("reading an approval", statement, &args, |row| read_id(&row[1])).pop()?
 }
 
-/// Returns a replay plan's size, whether it needs an approval, and whether it is unchanged since its creation and
-/// approval.
+/// Returns how many dead letters a replay plan has, whether it needs an approval, and whether it is unchanged since it
+/// was created and approved.
 pub fn contents(id: u128) -> Contents {
     let statement = "WITH plan AS MATERIALIZED ( \
               SELECT p, ARRAY(SELECT i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 ORDER BY i.n) AS ids \
@@ -193,7 +193,7 @@ fn read_json(statement: &str, args: &[DatumWithOid<'_>]) -> Value {
     json.into_iter().flatten().next().map_or(Value::Null, |json| json.0)
 }
 
-/// Returns, as JSON, the outcomes of the first few messages, which a plan replays as a trial (the canary).
+/// Returns, as JSON, the outcomes of the first few messages, which a plan replays as a trial before the rest.
 pub fn canary(plan: &Plan) -> Value {
     read_json("SELECT queen.replay_canary($1, $2)", &[uuid(plan.id).into(), plan.canary.into()])
 }

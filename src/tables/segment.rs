@@ -99,8 +99,8 @@ pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
     }
 }
 
-/// Returns whether this backend has seen a segment that begins after `offset`, without reading the table. The segment
-/// may have been uncommitted.
+/// Checks only this backend's cache for a segment of the partition that begins after `offset`. Uncommitted segments
+/// that this backend has seen also count.
 pub fn has_seen_after(pid: i64, offset: i64) -> bool {
     LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
 }
@@ -171,8 +171,8 @@ pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
 
 /// Calls `visit` with the segments that contain the offsets `from` to `upto`, in order, until `visit` returns `false`.
 ///
-/// Stops at the first gap in the offsets, so that callers never skip messages. A scan can see a gap if it misses a
-/// concurrently committed segment, but finds the next one.
+/// Stops at the first gap in the offsets, so that callers never skip messages. Offsets can seem to be missing if a scan
+/// passes a segment just before its commit, and then finds the next one.
 pub fn walk(
     tables: &Tables,
     pid: i64,
@@ -254,8 +254,7 @@ pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
                     return Some(head.base.max(low));
                 }
                 high = head.base - 1;
-                // If the previous segment is older than `time`, this segment is the first one written at or after
-                // `time`.
+                // The search for the first segment written at or after `time` ends here if the previous one is older.
                 match at_or_before(tables, pid, high) {
                     Some(before) if before.created_at >= time => {}
                     _ => return Some(head.base),
@@ -340,7 +339,7 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the previous row with the highest deleted offset, because a concurrent scan may miss the new row.
+    // Keep the previous record of how far messages were deleted, because a concurrent scan may miss the new one.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

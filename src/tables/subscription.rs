@@ -44,11 +44,12 @@ pub struct Subscription {
     pub gid: i64,
     pub qid: i64,
     pub name: String,
-    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only such groups
-    /// get delivery hints, which tell pops where to look for messages.
+    /// Whether the group is **registered**, which means that it can pop without naming a partition. queen tracks which
+    /// partitions may have messages (delivery hints) only for groups that pop without naming one.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group gets only the newest message of each partition. Cannot change once `registered` is set.
+    /// Whether the group gets only the newest message of each partition. This mode is fixed once the group can pop
+    /// without naming a partition.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -89,11 +90,11 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
 }
 
-/// Returns the consumer groups to which a push must announce new messages by writing delivery hints. Includes groups
-/// that are still being created, because their creators cannot see this transaction's messages.
+/// Returns the consumer groups that a push must notify of its new messages. Includes uncommitted groups, because the
+/// transactions that create them cannot see the messages that this transaction pushes.
 ///
-/// May miss a group while another transaction is replacing the group's row. A missed group still finds the messages
-/// later, when its pops check all partitions of the queue.
+/// May miss a group while another transaction is replacing the group's row. A group that a push misses during a change
+/// of its row still finds the messages later, when its pops check all partitions of the queue.
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
 }
@@ -107,8 +108,8 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
         while let Some(row) = scan.forward() {
             let subscription = from_row(&row);
             match places.get(&subscription.gid) {
-                // A group that another transaction is changing has an old and a new row. Combine the group's old row
-                // with its new row, because the transaction that changes the group may commit or be rolled back.
+                // A group that another transaction is changing has an old and a new row. Merge the settings of a
+                // group's old and new row, because it is not known yet whether the change will commit.
                 Some(&place) => {
                     let known = &mut found[place];
                     known.registered |= subscription.registered;
@@ -159,7 +160,7 @@ pub fn lock_all_groups(qid: i64) {
 }
 
 pub struct NewSubscription {
-    /// Whether the group can pop without naming a partition.
+    /// Whether the group's consumers can pop from the whole queue, without naming a partition.
     pub registered: bool,
     pub start: Start,
     pub conflation: bool,
@@ -167,8 +168,9 @@ pub struct NewSubscription {
 
 /// Creates a group. The caller has called [`lock_group`], and has checked that the group does not exist.
 ///
-/// For `Start::New`, takes the group's start time only after inserting the group's row. Every push after the start time
-/// must see the new group, because a push announces its messages only to the groups that it sees.
+/// If the group skips existing messages (`Start::New`), its start time is read from the clock only after its row is
+/// inserted. Every push after the group's start time must see the group's row, or it would not tell the group about its
+/// messages.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -316,8 +318,8 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     ])
 }
 
-/// Deletes the rows of `table` that belong to consumer groups that do not exist. Orphaned rows can remain after a group
-/// is dropped or its creation is rolled back, because pushes also write rows for uncommitted groups.
+/// Deletes the rows of `table` that belong to consumer groups that do not exist. Rows without a group can remain after
+/// the group is dropped or its creation is rolled back, because pushes also write rows for uncommitted groups.
 pub(super) fn delete_rows_without_group(table: &str) -> i64 {
     spi::as_owner(|client| {
         let mut n = 0;

@@ -15,15 +15,14 @@ pub struct Timer {
     pub partition: String,
     pub deliver_at: i64,
     pub message_id: u128,
-    /// The transaction id that the producer has chosen for the message, or `None` if the message id is also the
-    /// transaction id.
+    /// The id that the producer has chosen so that duplicates are detected, or `None` to use the message id.
     pub transaction_id: Option<String>,
     pub payload: String,
     pub is_encrypted: bool,
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
-    /// The API (SQL or Queen MQ) whose default options apply if this message creates its queue.
+    /// The API through which the message was scheduled, whose default options apply if the queue must be created.
     pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
@@ -114,9 +113,9 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     replaced.first() == Some(&Some(true))
 }
 
-/// Deletes a scheduled message, and returns its transaction id. Returns `None` if no scheduled message has this key, or
-/// if `only` is set and differs from its transaction id. If a running transaction has changed or deleted the scheduled
-/// message, waits until that transaction ends.
+/// Deletes a scheduled message, and returns its id for detecting duplicates (`transaction_id`). Returns `None` if no
+/// scheduled message has this key, or if its `transaction_id` is not the one that the caller requires in `only`. If a
+/// running transaction has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
@@ -129,15 +128,16 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. The message
-/// id contains the original due time, which limits the search. Returns `false` if no message was deleted. If a running
-/// transaction has changed or deleted the scheduled message, waits until that transaction ends.
+/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. The search
+/// starts at the time for which the message was first scheduled, which is encoded in its id. Returns `false` if no
+/// message was deleted. If a running transaction has changed or deleted the scheduled message, waits until that
+/// transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
     let statement =
         "DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 AND message_id = $3 AND due_at BETWEEN $4 AND $5";
-    // Extend the searched time range by one millisecond at both ends, because the time in a message id may be rounded
-    // to milliseconds.
+    // Search one more millisecond in both directions, because the timestamp that is encoded in a message id may be
+    // rounded to milliseconds.
     let (from, to) = (spi::time(time - 1000), spi::time(time.saturating_add(postponed_by).saturating_add(1000)));
     let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into(), from, to];
     spi::execute("deleting a timer", statement, &values) > 0
