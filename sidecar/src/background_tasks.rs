@@ -19,7 +19,7 @@ const RUN_MAINTENANCE: &str = "CALL queen.run_maintenance(1000)";
 /// Maximum time between two checks for due replay plans and scheduled messages.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time between two calls of `queen.run_maintenance`, in case cleanup is due earlier than PostgreSQL predicted.
+/// Maximum time between two cleanups (`queen.run_maintenance`), even if the last one has asked for a longer pause.
 const MAX_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Counts the waiting pops of each queue once a minute.
@@ -32,8 +32,8 @@ pub async fn count_waiting_pops(app: Shared) {
     }
 }
 
-/// Records the message counts of all consumer groups every minute, for the history charts. If there are several
-/// sidecars, PostgreSQL lets only one of them record the message counts.
+/// Records the progress of all consumer groups every minute, for the web console's charts. If there are several
+/// sidecars, PostgreSQL lets only one of them record the groups' progress.
 pub async fn record_counts(app: Shared) {
     let all_tenants: [Param<'_>; 1] = [&app.config.tenancy_header];
     loop {
@@ -74,7 +74,7 @@ pub async fn run(app: Shared) {
 }
 
 /// Runs the background work that is due: replay plans, cleanup and scheduled messages. Returns the time until the next
-/// scheduled message.
+/// scheduled message is due.
 ///
 /// Each SQL procedure runs for about a second at most, so that it does not delay the sidecar's shutdown.
 /// `queen.run_replays`, `queen.run_maintenance` and `queen.run_timers` commit after each step, so they cannot be called
@@ -89,7 +89,7 @@ async fn run_due(
         Some(client) => client,
         None => client.insert(app.database.target.connect().await?),
     };
-    // Replay no dead letters while pushes are paused for maintenance, because replays cannot be buffered on disk.
+    // Replay no dead letters while an administrator has paused pushes: unlike pushes, replays cannot wait in a file.
     if !app.maintenance.pushes_paused() {
         client.simple_query(&format!("CALL queen.run_replays(1000, {all_tenants})")).await?;
         if *next_maintenance <= Instant::now() {
@@ -101,7 +101,7 @@ async fn run_due(
     Ok(next_call(&result).unwrap_or(POLL_INTERVAL))
 }
 
-/// Reads from an SQL procedure's result how long to wait before calling the procedure again.
+/// Returns the pause that an SQL procedure asks for (`nextMs` in its result) before it is called again.
 fn next_call(result: &[SimpleQueryMessage]) -> Option<Duration> {
     let row = result.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0),

@@ -1,5 +1,5 @@
-//! The settings of `queen serve`. Each setting is a flag and an environment variable. Settings that also exist in Queen
-//! MQ have the same names.
+//! The settings of `queen serve`. Each setting is a flag and an environment variable. For compatibility, settings that
+//! the broker Queen MQ also has keep its names.
 
 use crate::auth::AuthConfig;
 use clap::ArgAction::Set;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum LogFormat {
-    /// Write one JSON object per line
+    /// Write each log entry as one line of JSON
     Json,
     Text,
 }
@@ -41,8 +41,8 @@ pub struct Config {
     /// Port to listen on. 0 takes a free port
     #[arg(long, env = "PORT", default_value_t = 6632)]
     pub port: u16,
-    /// Host names that clients may use while authentication is off, separated by commas. IP addresses, localhost and
-    /// names that do not exist in public DNS are always allowed
+    /// Host names that clients may use while authentication is off, separated by commas. Clients may always address the
+    /// sidecar by an IP address, as localhost, or by a name that does not exist in public DNS
     #[arg(long, env = "QUEEN_ALLOWED_HOSTS", value_delimiter = ',')]
     pub allowed_hosts: Vec<String>,
     /// Maximum number of client connections; when one more client connects, the sidecar closes idle connections
@@ -66,7 +66,7 @@ pub struct Config {
     /// Timeout of waiting pops that do not set one, in milliseconds
     #[arg(long, env = "POP_DEFAULT_TIMEOUT_MS", default_value_t = 30_000)]
     pub pop_timeout_ms: u64,
-    /// Longest timeout of waiting pops, in milliseconds. Set the longest timeout below the idle timeout of proxies
+    /// Longest time that a pop may wait for messages, in milliseconds; set it below the idle timeout of proxies
     #[arg(long, env = "POP_MAX_TIMEOUT_MS", default_value_t = 86_400_000)]
     pub pop_max_timeout_ms: u64,
     /// Default start of a new consumer group: `new` skips the stored messages, `all` or any other value delivers them
@@ -78,8 +78,7 @@ pub struct Config {
     /// Maximum number of concurrent transactions that store acknowledgments
     #[arg(long, env = "QUEEN_ACKS_IN_FLIGHT", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub acks_in_flight: u16,
-    /// Folder for the state of maintenance mode, and for pushes that the sidecar stores on disk instead of in the
-    /// database in this mode
+    /// Folder where the sidecar buffers pushes during database maintenance, and records whether maintenance mode is on
     #[arg(long, env = "FILE_BUFFER_DIR", default_value = "/var/lib/queen/buffer")]
     pub buffer_dir: PathBuf,
     /// Read the tenant from the header x-queen-tenant, which a proxy must set

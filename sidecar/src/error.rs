@@ -70,7 +70,8 @@ impl IntoResponse for Problem {
 /// The reason why a call to PostgreSQL has returned no result.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// No connection to PostgreSQL was available, so nothing was changed. The error text is the same as in Queen MQ.
+    /// No connection to PostgreSQL was available, so nothing was changed. The error text is just `pool`, for
+    /// compatibility with the broker Queen MQ.
     #[error("pool")]
     NoConnection,
     /// The sidecar's memory budget is used up, so the request has changed nothing.

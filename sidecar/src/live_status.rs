@@ -1,7 +1,7 @@
 //! The data that all pages of the console show: current problems, and the progress and rates of all consumer groups.
 //!
 //! All open consoles of a tenant share one result of `queen.status`, so more consoles cause no more queries. The
-//! sidecar saves the message counts once a minute, to compute each group's throughput and the trend of its lag.
+//! sidecar saves each consumer group's progress once a minute, to compute its throughput and the trend of its lag.
 
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
@@ -35,7 +35,7 @@ pub struct LiveStatus {
     tenants: Mutex<HashMap<Tenant, (Instant, SharedView)>>,
 }
 
-/// The newest result of `queen.status` for one tenant, and the message counts of earlier results.
+/// The newest result of `queen.status` for one tenant, and the history of its consumer groups' progress.
 #[derive(Default)]
 struct View {
     asked: Option<Instant>,
@@ -49,7 +49,7 @@ struct View {
 pub struct Status {
     pub at: Value,
     pub totals: Value,
-    /// The problems that `queen.status` reports, except the lag of groups that are catching up.
+    /// The problems that `queen.status` reports. A lagging consumer group is left out if it is catching up.
     pub attention: Vec<Value>,
     pub groups: Vec<Value>,
     /// Number of consumer groups omitted from `groups` to limit its size.
@@ -64,7 +64,7 @@ pub struct Now {
     pub next_in: Duration,
 }
 
-/// The message counts from earlier results of `queen.status`, the oldest first.
+/// Earlier snapshots of the consumer groups' progress, the oldest first.
 #[derive(Default)]
 struct History {
     results: VecDeque<Past>,
@@ -73,8 +73,8 @@ struct History {
 
 struct Past {
     at: Instant,
-    /// The message counts of each consumer group, and of all queues together. `counts` is keyed by a hash of the queue
-    /// and group names, to save memory.
+    /// How many messages had been pushed and processed at the time `at`, for each consumer group and in total. The
+    /// map's key is a hash of the queue and group names, to save memory.
     counts: HashMap<u64, Counts>,
 }
 
@@ -136,8 +136,7 @@ impl View {
 }
 
 impl History {
-    /// Adds message rates to a result of `queen.status`. Saves the message counts in the history, at most once a
-    /// minute.
+    /// Adds message rates to a result of `queen.status`, and saves the consumer groups' progress at most once a minute.
     fn add(&mut self, result: &Value) -> Status {
         self.results.retain(|past| past.at.elapsed() < HISTORY_LENGTH + KEPT_INTERVAL);
         let (groups, totals) = (rows(result, "groups"), &result["totals"]);
@@ -182,8 +181,8 @@ impl History {
         self.hasher.hash_one((row["queue"].as_str(), row["group"].as_str()))
     }
 
-    /// Returns how many messages were recently pushed and processed per second. A rate is `None` if its message count
-    /// has decreased, for example after a seek.
+    /// Returns how many messages were recently pushed and processed per second. A rate is `None` if it would be
+    /// negative, for example because a consumer group was moved back to older messages.
     fn rates(&self, row: &Value) -> [Option<f64>; 2] {
         let is_old_enough = |past: &&Past| past.at.elapsed() >= RATE_PERIOD;
         let Some(past) = self.results.iter().rev().find(is_old_enough).or(self.results.front()) else {

@@ -2,10 +2,9 @@
 //! bodies have one memory budget, and responses have another.
 //!
 //! - Request bodies and responses up to [`SMALL`] bytes do not count towards the memory limits.
-//! - Bodies above [`MEDIUM`] bytes may together use three quarters of a memory budget, leaving the rest for smaller
-//!   ones.
-//! - A single huge request or response may exceed its memory budget, but only while that budget holds no other body
-//!   above [`MEDIUM`] bytes. Even the smallest memory budget admits the largest request.
+//! - Bodies above [`MEDIUM`] bytes may together use three quarters of a memory budget, leaving room for smaller ones.
+//! - One huge request or response at a time may exceed its memory budget, if all other bodies in the budget have at
+//!   most [`MEDIUM`] bytes. Even the smallest memory budget therefore admits the largest request.
 //! - A request never waits for memory while it has reserved some, so requests cannot deadlock.
 
 use crate::error::CallError;
@@ -83,7 +82,7 @@ impl Budget {
         Ok(MemoryPermit { bytes, pages: take(&self.free).await?, large })
     }
 
-    /// Returns the part of the memory budget available to bodies above [`MEDIUM`] bytes.
+    /// Returns how much memory all HTTP bodies larger than [`MEDIUM`] bytes may use together.
     pub fn large_share(&self) -> usize {
         self.pages / 4 * 3 * PAGE
     }

@@ -1,7 +1,7 @@
 //! Lets clients share the result of a query, so that many consoles that refresh the same list cost as much as one.
 //!
-//! Only requests with the header `Cache-Control: max-age=SECONDS` share results. Results with and without redacted
-//! payloads are cached separately, so a client never gets a result that it may not see.
+//! A request can get a cached query result only if it sends `Cache-Control: max-age=SECONDS`. Results with and without
+//! redacted payloads are cached separately, so a client never gets a result that it may not see.
 
 use crate::database::{Param, Statement};
 use crate::error::CallError;
@@ -17,7 +17,7 @@ const MAX_RESULT_BYTES: usize = 256 << 10;
 /// Maximum age of a cached query result, even if a client would accept an older one.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
-/// A query's tenant, statement and parameters.
+/// The cache key of a query: its tenant, SQL statement and parameters.
 type Key = (Tenant, Statement, String);
 
 #[derive(Default)]

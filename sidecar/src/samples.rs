@@ -1,7 +1,7 @@
 //! Caches the results of statistics queries for all clients.
 //!
 //! Dashboards and Prometheus request new figures every few seconds, but a query that reads many partitions can take
-//! seconds. The result of a slow query is cached for [`REUSE_FACTOR`] times the query's duration. Each slow, cached
+//! seconds. A slow query's result stays cached [`REUSE_FACTOR`] times as long as the query took. Each slow, cached
 //! query uses at most a tenth of a CPU core in PostgreSQL, however many clients ask.
 
 use crate::database::{Call, CallKind, Database, Param, Statement};
@@ -14,29 +14,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedMutexGuard;
 
-/// Counts the messages of all queues and consumer groups.
+/// Counts the stored messages of each queue, and the backlog of each consumer group.
 pub const COUNTS: Statement = include_str!("../sql/sample.sql");
 /// Returns all queues, with the size of their stored messages.
 pub const QUEUES: Statement = include_str!("../sql/queues.sql");
-/// Returns metrics of dead letters, scheduled messages and maintenance.
+/// Returns metrics of dead letters and scheduled messages, and the time since old data was last cleaned up.
 pub const DLQ_METRICS: Statement = include_str!("../sql/dlq_metrics.sql");
-/// Returns the most recently written partitions. The parameter is the name of a queue, or `None` for all queues.
+/// Returns the most recently written partitions. The query takes the name of a queue, or NULL for all queues.
 pub const LAST_WRITTEN: Statement = include_str!("../sql/last_written.sql");
-/// Returns current problems, and how far all consumer groups are behind.
+/// Returns the problems that need an operator's attention, and how far each consumer group is behind.
 pub const STATUS: Statement = "SELECT queen.status(NULL)::text";
 /// Returns the chart data of the queue `$1` and the group `$2` for the last `$3` seconds. A NULL queue means all
-/// queues, and a NULL group means the group with the largest lag.
+/// queues, and a NULL group means the consumer group that is furthest behind.
 pub const RECENT_HISTORY: Statement =
     "SELECT queen.history($1, $2, clock_timestamp() - $3::text::int * interval '1 second')::text";
 /// Maximum number of partitions listed by `last_written.sql` and `lagging.sql`. `last_written.sql` hard-codes
 /// `MAX_PARTITIONS`, and `lagging.sql` hard-codes `MAX_PARTITIONS + 1`.
 pub const MAX_PARTITIONS: usize = 1000;
 
-/// Timeout of statistics queries. A statistics query may run long, because its result serves all clients.
+/// Timeout of statistics queries, which may run long because each cached result serves all clients.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const REUSE_FACTOR: u32 = 10;
-/// Minimum time to cache the result of [`RECENT_HISTORY`], which changes only once a minute.
+/// Minimum time to cache the data of the history charts, which changes only once a minute.
 const HISTORY_REUSE_TIME: Duration = Duration::from_secs(20);
 /// Maximum age of a cached query result, as a multiple of its refresh interval. Clients may get a stale query result
 /// while it is being refreshed.

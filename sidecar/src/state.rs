@@ -41,7 +41,8 @@ impl App {
         let metrics = Arc::new(Metrics::default());
         let connections = usize::from(config.pool_size);
         let (pushes, acks) = (usize::from(config.pushes_in_flight), usize::from(config.acks_in_flight));
-        // Slow pushes may use an extra quarter of the connection pool, and slow acks another quarter.
+        // While their database calls take over 250 ms, pushes and acks may each exceed their limit of concurrent calls
+        // by up to a quarter of the connection pool.
         let slow_calls = connections / 4;
         // Leave one database connection for requests other than pushes, acks and pops.
         let pops = connections.saturating_sub(pushes + acks + 1);

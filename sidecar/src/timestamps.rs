@@ -1,4 +1,4 @@
-//! Reads and writes timestamps in the format of the Queen MQ API.
+//! Reads and writes the ISO 8601 timestamps of the HTTP API.
 
 use std::time::Duration;
 use time::format_description::well_known::Rfc3339;

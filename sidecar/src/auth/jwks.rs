@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-/// Tokens with an unknown key trigger at most one fetch of the issuer's keys in this interval. Without a limit, clients
-/// could flood the token issuer with requests through the sidecar.
+/// Tokens with an unknown key trigger at most one fetch of the issuer's keys in this interval, so that clients cannot
+/// flood the issuer with requests through the sidecar.
 const UNKNOWN_KEY_FETCH_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_KEY_SET_BYTES: u64 = 1 << 20;

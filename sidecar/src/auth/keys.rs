@@ -69,7 +69,7 @@ fn accepted(setting: AcceptedAlgorithms) -> Vec<Algorithm> {
         AcceptedAlgorithms::Hs256 => vec![HS256],
         AcceptedAlgorithms::Hs384 => vec![HS384],
         AcceptedAlgorithms::Hs512 => vec![HS512],
-        // Accept all three RSA algorithms, as Queen MQ does.
+        // The setting RS256 also accepts RS384 and RS512, for compatibility with the broker Queen MQ.
         AcceptedAlgorithms::Rs256 => vec![RS256, RS384, RS512],
         AcceptedAlgorithms::Rs384 => vec![RS384],
         AcceptedAlgorithms::Rs512 => vec![RS512],

@@ -22,12 +22,11 @@ use token::Tokens;
 /// The name and the rights of the client that sent a request.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The token's `sub` claim. queen records the subject as the producer of messages and as the actor in the audit
-    /// log.
+    /// The token's `sub` claim, which queen records as the client's name in pushed messages and in the audit log.
     pub subject: Option<String>,
     /// Whether the client has read-write access, which lets it see encrypted payloads of dead letters.
     pub may_change: bool,
-    /// Whether the client is an admin. Only admins may change the queue options for replay approvals and retention.
+    /// Whether the client is an admin, and so may configure a queue's retention and whether its replays need approval.
     pub may_govern: bool,
 }
 
@@ -46,9 +45,9 @@ impl Auth {
         Ok(Auth { tokens: config.jwt_enabled.then(|| Tokens::new(config)).transpose()?, config: config.clone() })
     }
 
-    /// Checks whether a request is allowed. Does not check the token if the route needs none. Returns 401 if the token
-    /// is missing or invalid, 403 if the token's roles do not allow the request, and 503 if the issuer's keys could not
-    /// be fetched yet.
+    /// Checks whether a request is allowed. Ignores the request's token if the route is public. Returns 401 if the
+    /// token is missing or invalid, 403 if the token's roles do not allow the request, and 503 if the issuer's keys
+    /// could not be fetched yet.
     pub async fn authorize(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Identity, Problem> {
         let Some(tokens) = &self.tokens else {
             return Ok(Identity { subject: None, may_change: true, may_govern: true });

@@ -1,5 +1,5 @@
-//! The reasons for which authentication refuses a request. The error texts are the same as in Queen MQ, and never
-//! contain the token.
+//! The reasons for which authentication refuses a request. The error texts never contain the token, and match those of
+//! the broker Queen MQ for compatibility.
 
 use crate::error::Problem;
 use axum::http::StatusCode;

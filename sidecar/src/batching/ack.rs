@@ -26,7 +26,7 @@ impl Ack {
     pub fn request(tenant: Tenant, group: &str, json: &str, items: &[AckItem]) -> Request {
         let partition = |item: &AckItem| item.partition_id.as_deref().map(str::to_ascii_lowercase);
         let conflict_keys = conflict_keys(items.iter().map(|item| (tenant, group, partition(item))));
-        // Find the shard from the partition id: a version 8 UUID ends with the shard number, other ids mean shard 0.
+        // A partition id that is a version 8 UUID ends with the number of its database shard; other ids mean shard 0.
         let shard_key = shard_key(items.iter().map(|item| {
             let id = item.partition_id.as_deref().filter(|id| id.as_bytes().get(14) == Some(&b'8'))?;
             id.get(34..)

@@ -5,9 +5,9 @@
 //! sent together in the next one, without a fixed delay.
 //!
 //! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A locked partition
-//!   does not block later requests for other partitions. Partitions are compared by their hashes, called conflict keys.
-//! - A second concurrent database call starts only if the first is slow ([`SLOW_CALL`]), or if at least
-//!   [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting. Calls to a sharded database skip this check.
+//!   does not block later requests for other partitions. A request's `conflict_keys` are the hashes of its partitions.
+//! - Unless the database is sharded, a second concurrent call to it starts only if the first has run longer than
+//!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
 //! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
 //! - If PostgreSQL refuses a batch of requests, each request is retried alone, so that only the invalid one fails. A
 //!   batch of requests is not retried if PostgreSQL may have committed it.
@@ -41,7 +41,7 @@ const SLOW_CALL: Duration = Duration::from_millis(250);
 /// Maximum number of waiting requests that are considered for the next call to PostgreSQL.
 const MAX_LOOKAHEAD: usize = 4096;
 
-/// The kind of requests that are combined: pushes or acknowledgments.
+/// The kind of requests in a batch: pushes or acknowledgments.
 pub trait Kind: Send + 'static {
     type Answer: Send + 'static;
     /// The SQL statement that handles a batch of requests, passed as a JSON array.
@@ -55,8 +55,8 @@ pub trait Kind: Send + 'static {
 /// A request that can share a transaction with other requests.
 pub struct Request {
     tenant: Tenant,
-    /// Hashes of the partitions that the request changes. Requests for the same partition never run in concurrent
-    /// database calls.
+    /// Hashes that identify the partitions to which the request pushes, or whose messages it acknowledges. Requests for
+    /// the same partition never run in concurrent database calls.
     conflict_keys: Vec<u64>,
     /// If the database is sharded, requests with the same `shard_key` go to the same shard. The shard key is `None` if
     /// the request may involve several shards.
@@ -84,8 +84,8 @@ pub struct Batcher<K: Kind> {
 }
 
 impl<K: Kind> Batcher<K> {
-    /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. While
-    /// database calls are slow, up to `max_slow_calls` extra ones may run.
+    /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. Up to
+    /// `max_slow_calls` calls that have run longer than [`SLOW_CALL`] do not count towards `max_calls`.
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
@@ -175,8 +175,8 @@ impl<K: Kind> Dispatcher<K> {
         }
         let mut batch: Vec<WaitingRequest<K>> = Vec::new();
         let (mut items, mut bytes, mut position) = (0, 0, 0);
-        // Hashes of the partitions with a request that must wait for a later batch. Newer requests for the same
-        // partition must wait too, to stay in order.
+        // If a request has to wait for a later batch, its partitions are added to `blocked`, so that newer requests for
+        // these partitions cannot overtake it.
         let mut blocked: HashSet<u64> = HashSet::new();
         while let Some(WaitingRequest { request, reply }) = self.waiting.get(position) {
             if reply.is_closed() {

@@ -2,8 +2,8 @@
 
 use crate::database::Statement;
 
-/// Lists dead letters. The statement takes the filters of `dlq_list`, the page cursor and size, whether to redact
-/// payloads, and their maximum length. Returns a JSON object with the keys `total`, `records` and `next`.
+/// Lists dead letters. The parameters are the filters of `queen.dlq_list`, the page cursor, the page size, whether to
+/// redact payloads, and the maximum payload length. Returns a JSON object with the keys `total`, `records` and `next`.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
 /// Like [`LIST`], but lists only dead letters whose payload matches a JSON path.
 pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
@@ -17,8 +17,8 @@ pub const STATS: Statement = include_str!("../../sql/dlq_stats.sql");
 pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
 /// Lists replay plans, the newest first.
 pub const PLANS: Statement = include_str!("../../sql/replay_plans.sql");
-/// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by state. `$3` is
-/// the value of `next` from the previous page, or NULL for the first page.
+/// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by replay state.
+/// `$3` is the value of `next` from the previous page, or NULL for the first page.
 pub const PLAN_RECORDS: Statement = r#"
     SELECT json_build_object(
                'next', CASE WHEN count(*) = $4::int THEN max(r.n) END,
@@ -38,8 +38,8 @@ pub const MAKE_PLAN: Statement = r#"
       FROM json_to_record($1::json) AS r(
                reason text, remediation text, ids uuid[], filter jsonb, "toQueue" text, "toPartition" text, rate numeric,
                canary int, "autoWiden" boolean, "expiresIn" interval, "maxRecords" int, "dryRun" boolean, repair json)"#;
-/// Summarises a replay plan's dead letters with the SQL function named in the queue option `deadLetterEffect`. The
-/// parameter is the JSON body of `POST /api/v1/dlq/plans`.
+/// Tells what a replay would mean for the business, by calling the user's SQL function that the queue option
+/// `deadLetterEffect` names. The parameter is the JSON body of `POST /api/v1/dlq/plans`.
 pub const EFFECT: Statement = "SELECT coalesce(json_agg(e), '[]')::text \
           FROM json_to_record($1::json) AS r(ids uuid[], filter jsonb) CROSS JOIN queen.dlq_effect(r.ids, r.filter) e";
 pub const APPROVE: Statement = "SELECT queen.dlq_approve($1, $2)::text";

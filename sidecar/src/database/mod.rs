@@ -38,15 +38,14 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum size of the result of a query that returns a list.
 const MAX_LISTING_BYTES: usize = 32 << 20;
-/// Maximum size of a query result that is read without reserving memory. Small query results need no memory budget,
-/// because each pooled connection reads only one at a time.
+/// Query results up to this size do not count towards the sidecar's memory limit for responses, because each pooled
+/// connection reads only one result at a time.
 const MAX_UNRESERVED_BYTES: usize = 1 << 20;
-/// If a query result has more bytes than this, the connection is closed after the query, to release the connection's
-/// memory.
+/// A connection is closed after a query result of more bytes than this, to release the connection's memory.
 const MAX_KEPT_BYTES: usize = 8 << 20;
 
 /// Sets the transaction's tenant, and the caller's name for the audit log. Turns off JIT compilation, which costs more
-/// than it saves. Makes new queues deliver each partition in order, as clients of the Queen MQ API expect.
+/// than it saves. Makes new queues deliver each partition in order, for compatibility with the broker Queen MQ.
 const SETTINGS: Statement = "SELECT set_config('jit', 'off', true), \
           set_config('queen.default_parallel', 'none', true), \
           CASE WHEN $1 <> '' THEN set_config('queen.tenant', $1, true) END, \
@@ -65,7 +64,7 @@ pub struct Database {
     /// Maximum time to wait for a database connection.
     connection_wait: Duration,
     pub response_memory: Budget,
-    /// Lets expensive queries use at most half of the connection pool, so that they do not delay pushes and pops.
+    /// Limits queries that read many rows to half of the connection pool, so that they do not delay pushes and pops.
     browsing: Arc<Semaphore>,
     may_be_router: Arc<AtomicBool>,
     pub problems: Arc<ProblemLog>,
@@ -83,11 +82,12 @@ pub struct Call<'a> {
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum CallKind {
-    /// Frequent calls, such as pushes and pops, skip `BEGIN`, [`SETTINGS`] and `COMMIT` for the default tenant.
+    /// Calls such as pushes and pops. To save time, those of the default tenant run as a single statement, without
+    /// `BEGIN`, [`SETTINGS`] and `COMMIT`.
     Frequent,
     Ordinary,
-    /// Calls that read many rows may use only half of the connection pool. PostgreSQL plans an expensive statement
-    /// each time, because a cached query plan can become very slow as tables grow.
+    /// Calls that read many rows may use only half of the connection pool, and are planned anew each time, because a
+    /// cached query plan can become very slow as tables grow.
     Expensive,
 }
 
@@ -150,7 +150,7 @@ impl Database {
         self.read(usize::MAX, tenant, statement, params).await
     }
 
-    /// Runs a query. If the query result exceeds [`MAX_UNRESERVED_BYTES`], reserves memory and runs the query again.
+    /// Runs a query. A result above [`MAX_UNRESERVED_BYTES`] is fetched by a second run, after reserving memory for it.
     async fn read(
         &self,
         max_bytes: usize,
@@ -181,8 +181,8 @@ impl Database {
             if reserved.is_some() {
                 return Err(self.response_memory.count_refusal());
             }
-            // Reserve extra memory, because the query may return more when it runs again. Reserve memory for two copies
-            // of the query result: the received row and the `String`.
+            // Reserve an eighth more than the measured size, because the result may grow before it is fetched. The
+            // query result is in memory twice: as the received row and as a `String`.
             limit = bytes + bytes / 8;
             reserved = Some(self.response_memory.reserve(2 * limit, Instant::now() + MEMORY_WAIT_TIMEOUT).await?);
         }
@@ -234,8 +234,8 @@ impl Database {
                 }
             };
             if result.as_ref().is_err_and(|error| error.as_db_error().is_some()) {
-                // Wait for the rollback, because PostgreSQL reports an error before it releases the transaction's
-                // locks. A pop that is retried before the rollback could find its messages still locked.
+                // Wait for the rollback: PostgreSQL reports an error before it releases the transaction's locks, so an
+                // immediate retry of a failed pop could find the messages still locked.
                 _ = connection.simple_query("").await;
             }
             (result, was_cancelled)
@@ -315,7 +315,7 @@ impl Database {
         health
     }
 
-    /// Returns true if the database forwards calls to shards, or if no health check has determined this yet.
+    /// Returns false once a health check has shown that the database is not sharded.
     pub fn may_be_router(&self) -> bool {
         self.may_be_router.load(Relaxed)
     }
@@ -352,8 +352,8 @@ impl Query<'_> {
     }
 }
 
-/// A database connection that cancels its running statement when dropped. The connection keeps its pool slot until the
-/// statement ends, so that disconnecting HTTP clients cannot pile up statements.
+/// A database connection that cancels its running statement when dropped. The connection counts as in use until the
+/// statement ends, so that clients cannot exceed the pool's limit by starting requests and disconnecting.
 struct ActiveConnection {
     connection: Option<Object>,
     target: Arc<Target>,
@@ -366,8 +366,7 @@ impl Drop for ActiveConnection {
         let (target, browsing) = (self.target.clone(), self.browsing.take());
         let end = async move {
             target.cancel(connection.cancel_token()).await;
-            // Wait for the result of an empty query, which PostgreSQL returns only after it has ended all earlier
-            // statements.
+            // Wait until the cancelled statement has ended: only then does PostgreSQL answer this empty query.
             _ = connection.simple_query("").await;
             // Do not reuse the connection: a transaction may still be open, or the cancel request could hit the next
             // statement.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-/// Options of `queen dlq discard`. The JSON of these options is the body of `POST /api/v1/dlq/discard`.
+/// Options of `queen dlq discard`. These options serialize to the body of `POST /api/v1/dlq/discard`.
 #[derive(Args, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[command(after_help = "\

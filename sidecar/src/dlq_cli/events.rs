@@ -26,10 +26,10 @@ pub struct Events {
     /// Show only events of this dead letter
     #[arg(long = "id", value_parser = id)]
     record: Option<Uuid>,
-    /// For replay plans and discards by filter, also show the events of the individual dead letters
+    /// If an action has replayed or discarded many dead letters, also show the events of each dead letter
     #[arg(long)]
     records: bool,
-    /// Show all events with a higher number than this, the oldest first
+    /// Show all audit log events after the one with this number, the oldest first
     #[arg(long)]
     after: Option<i64>,
     /// Show only events of this person

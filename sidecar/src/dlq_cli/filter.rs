@@ -45,8 +45,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Returns the filter as JSON for the SQL functions `dlq_plan` and `dlq_discard`, or `None` if the user has given
-    /// no filter option.
+    /// Returns the filter as JSON for `queen.dlq_plan` and `queen.dlq_discard`, or `None` if no filter option is set.
     pub fn json(&self) -> Option<Value> {
         let mut filter = serde_json::to_value(self).unwrap_or_default();
         let options = filter.as_object_mut()?;

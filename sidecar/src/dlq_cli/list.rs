@@ -40,7 +40,7 @@ impl List {
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()
-            // Check that the next page has dead letters, because `next` is also set if the last page is exactly full.
+            // Offer a next page only if it has dead letters: a last page that is exactly full also has a `next` cursor.
             && !rows(&self.page(db, Some(next), 1).await?, "records").is_empty()
         {
             more = format!("more: --after {next}");

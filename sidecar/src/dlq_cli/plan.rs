@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use std::path::PathBuf;
 use uuid::Uuid;
 
-/// Options of `queen dlq plan`. The JSON of these options is the body of `POST /api/v1/dlq/plans`.
+/// Options of `queen dlq plan`. These options serialize to the body of `POST /api/v1/dlq/plans`.
 #[derive(Args, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[command(after_help = "\
@@ -39,7 +39,7 @@ pub struct Plan {
     #[arg(long = "id", value_parser = id)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ids: Vec<Uuid>,
-    /// Why the messages have failed
+    /// Why the messages to replay became dead letters
     #[arg(long, required_unless_present_any = ["list", "status"])]
     reason: Option<String>,
     /// How the cause was fixed, for example the number of a change or ticket
@@ -66,8 +66,8 @@ pub struct Plan {
     /// Fail if more dead letters than this are selected
     #[arg(long, default_value_t = 100_000)]
     max_records: i32,
-    /// File with a corrected payload, which `queen dlq repair` may send after another person has approved the plan.
-    /// Requires exactly one --id. The file name - means standard input
+    /// File with a corrected payload; once another person has approved the plan, `queen dlq repair` may replay the dead
+    /// letter with it. Requires exactly one --id. The file name - means standard input
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]
     repair_file: Option<PathBuf>,

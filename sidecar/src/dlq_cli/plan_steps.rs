@@ -38,7 +38,7 @@ pub struct Start {
     /// Id of the replay plan
     #[arg(value_parser = id)]
     plan: Uuid,
-    /// Return at once, and leave the work to the sidecar or the background worker
+    /// Return at once, and let the sidecar or PostgreSQL's background worker replay the messages
     #[arg(long)]
     detach: bool,
 }

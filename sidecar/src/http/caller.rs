@@ -8,11 +8,11 @@ use std::sync::Arc;
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
     pub tenant: Tenant,
-    /// The authenticated subject of the token, or `None` if the token has no subject, or if authentication is off.
+    /// The client's name from its token (claim `sub`), or `None` if the token has none, or if authentication is off.
     pub subject: Option<String>,
     /// Whether the client may see payloads that are otherwise redacted or encrypted.
     pub may_change: bool,
-    /// Whether the client may change the queue options for replay approvals and retention.
+    /// Whether the client may configure a queue's retention, and whether the queue's replays need approval.
     pub may_govern: bool,
     pub client: Client,
     /// The memory that is reserved for the request's body, or `None` if the body is small.

@@ -7,8 +7,7 @@ use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
 
-/// Maximum length of a JSON array in a request. Parsing can turn a two-byte array element into a hundred bytes of
-/// memory.
+/// Maximum length of a JSON array in a request, because a two-byte element can need a hundred bytes once it is parsed.
 pub const MAX_ELEMENTS: usize = 100_000;
 
 /// The arrays under these keys of a request body may have at most [`MAX_ELEMENTS`] elements. Arrays inside payloads
@@ -55,8 +54,8 @@ pub fn optional_object<'a, const N: usize>(
     if text.trim().is_empty() { Ok([None; N]) } else { object(text, names) }
 }
 
-/// Reads a JSON object like [`object`], but refuses unknown keys. Routes of the Queen MQ API must not use this
-/// function, because their clients may send unknown keys.
+/// Reads a JSON object like [`object`], but refuses unknown keys. Do not use this function for routes that must stay
+/// compatible with the broker Queen MQ, whose clients may send unknown keys.
 pub fn strict_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
@@ -102,8 +101,8 @@ pub fn check_json(body: &str) -> Result<(), Problem> {
     })
 }
 
-/// Converts an error of `queen-core` about a request body to an HTTP error. Shortens `push item 3` and `ack item 3` in
-/// the error text to `item 3`.
+/// Converts an error of `queen-core` about a request body to an HTTP error. If the error text begins with `push item`
+/// or `ack item`, the first word is removed.
 pub fn bad_payload(error: PayloadError) -> Problem {
     let text = error.to_string();
     let item = text.strip_prefix("push ").or(text.strip_prefix("ack ")).filter(|rest| rest.starts_with("item "));
@@ -141,10 +140,11 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
     }
 }
 
-/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. The `items` inside a transaction's `operations`
-/// count too. Ignores values that are not arrays, because the parser later reports a better error for them.
+/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. For the array `operations`, the `items` of each
+/// operation count towards the limit too. A value that is not an array passes this length check, because the parser
+/// later reports a better error for it.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
-    // A short JSON text cannot have too many elements, because each takes at least two bytes with its comma.
+    // Skip counting if the array's text is too short to exceed the limit: an element plus comma has at least two bytes.
     if list.len() <= 2 * MAX_ELEMENTS {
         return Ok(());
     }

@@ -4,7 +4,7 @@
 //! first calls PostgreSQL. A long poll retries after a commit to its queue ([`commit_listener`]), and when a lease or
 //! delay ends ([`next_delivery`]).
 //!
-//! - A long poll subscribes to commits before it first calls PostgreSQL, so it misses none.
+//! - A long poll starts to watch its queue for commits before it first looks for messages, so it misses no push.
 //! - If a client disconnects during its pop, the sidecar ends the lease on the claimed messages, so that other
 //!   consumers get them.
 //! - A pop claims only as many messages as fit into the memory reserved for its response.
@@ -37,9 +37,9 @@ use wait_queue::{Key, WaitQueues};
 /// Extra time that a long poll waits for a running database call after the client's timeout.
 const ANSWER_GRACE: Duration = Duration::from_secs(2);
 const RETRY_AFTER_FAILURE: Duration = Duration::from_millis(500);
-/// Initial and maximum backoff of a long poll while another transaction locks the partition with its messages.
+/// Initial and maximum backoff of a long poll when messages are ready, but another transaction locks their partition.
 const RETRY_AFTER_DUE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// If the first pop of a new consumer group is delayed this long, the group also gets the messages pushed meanwhile.
+/// If a pop that creates a consumer group is delayed this long, the group's start is backdated to the pop's arrival.
 const PROMPT: Duration = Duration::from_millis(50);
 /// Amounts of memory that a pop tries to reserve for its response, largest first.
 const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
@@ -57,7 +57,7 @@ pub struct Pops {
     calls: Semaphore,
     /// Signals that a pop has begun to wait.
     entered: Notify,
-    /// Signals that a long poll found nothing, so the sidecar must ask PostgreSQL when the next message is due.
+    /// Signals that a long poll found no messages, so the sidecar must ask PostgreSQL when the poll should retry.
     found_nothing: Notify,
     is_closing: watch::Sender<bool>,
 }
@@ -84,7 +84,8 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// Minimum wait after which a consumer group that this pop creates also gets the messages pushed during the wait.
+    /// If the pop creates a consumer group after waiting at least this long, the group's start is backdated to `began`,
+    /// so that it does not miss the messages pushed meanwhile.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }
@@ -255,7 +256,7 @@ impl Pops {
             let waited = Some(attempt.began.elapsed()).filter(|waited| *waited >= attempt.min_counted_wait);
             let result = request.pop(database, bytes, waited).await;
             if matches!(&result, Err(CallError::Refused { state, .. }) if state == RESPONSE_TOO_LONG) {
-                // While waiting for more memory, free the database slot and the reserved memory for smaller pops.
+                // While this pop waits for more memory, let smaller pops use its memory and call PostgreSQL instead.
                 drop((call, permit));
                 reserved = Some(budget.reserve(4 * bytes, attempt.memory_deadline).await?);
                 continue;

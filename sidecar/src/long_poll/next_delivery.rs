@@ -1,4 +1,5 @@
-//! Asks PostgreSQL when the next lease or delay ends, because no commit wakes the long polls at that time.
+//! Asks PostgreSQL when a lease expires or a delayed message becomes available, so that long polls can retry then.
+//! Commits wake long polls, but the end of a lease or delay involves no commit.
 
 use super::Pops;
 use super::pop::Target;
@@ -11,19 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How often the sidecar checks for due messages for all long polls, in case it has missed a commit.
+/// How often the sidecar asks PostgreSQL whether any long poll could get messages, in case a wake-up was missed.
 const ROUND: Duration = Duration::from_secs(1);
-/// Delay before asking PostgreSQL when the next messages are due, so that one query serves many long polls.
+/// Delay before asking PostgreSQL when a long poll should retry, so that one query serves many long polls.
 const COLLECTING_TIME: Duration = Duration::from_millis(50);
 const MAX_QUEUES_PER_CALL: usize = 2000;
 
 const NEXT_DELIVERIES: Statement = "SELECT queen.due_json($1)";
 
-/// Selects the long polls for which [`update`] asks PostgreSQL when their next message is due.
+/// Selects the long polls for which [`update`] asks PostgreSQL when they should retry.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Which {
     All,
-    /// Selects only the long polls whose wake-up time is unknown.
+    /// Only the long polls for which PostgreSQL has not yet said when to retry.
     Unknown,
 }
 

@@ -15,8 +15,8 @@ use uuid::Uuid;
 /// SQLSTATE of the error with which PostgreSQL refuses a pop whose response would be too long.
 pub const RESPONSE_TOO_LONG: &str = "22012";
 
-/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. A consumer group
-/// that the pop creates also gets the messages pushed in the `$13` seconds that the client has waited.
+/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. If the pop creates
+/// a consumer group, the group's start is backdated by the `$13` seconds that the client has waited.
 macro_rules! pop_sql {
     ($function_and_target:literal) => {
         concat!(
@@ -102,10 +102,10 @@ pub struct Popped {
     pub lag: Option<Duration>,
     /// The memory that is reserved for the body, or `None` if the body is small.
     pub memory: Option<MemoryPermit>,
-    /// Whether the group gets only the newest message of each partition, or `None` if PostgreSQL was not called.
+    /// Whether the consumer group skips all but the newest message of each partition, or `None` if this is unknown.
     pub conflation: Option<bool>,
-    /// True if the pop's consumer group does not exist yet. A group can be missing because the requested partition does
-    /// not exist, or because the group's creation is not committed yet.
+    /// True if the pop's consumer group does not exist yet. A pop normally creates its group, but the requested
+    /// partition may not exist, or the group's creation may not be committed yet.
     pub is_unsubscribed: bool,
 }
 
@@ -152,14 +152,14 @@ struct Message<'a> {
     trace_id: Option<&'a RawValue>,
     producer_sub: Option<&'a RawValue>,
     headers: Option<&'a RawValue>,
-    // `data` is not an `Option`, because serde would read a `null` payload as missing.
+    // The payload is not an `Option`, because serde would then treat the valid payload `null` as missing.
     data: &'a RawValue,
 }
 
 impl PopRequest {
-    /// Runs the pop, and returns a response that fits into `memory` bytes. A consumer group that the pop creates also
-    /// gets the messages pushed while the client `waited`. Returns [`RESPONSE_TOO_LONG`], and claims no message, if a
-    /// single message is too long.
+    /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates a consumer group, the
+    /// group's start is backdated by `waited`, so that it gets the messages pushed while the client waited. Returns
+    /// [`RESPONSE_TOO_LONG`], and claims no message, if a single message is too long.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
         let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());
@@ -190,8 +190,7 @@ impl PopRequest {
         Ok(self.popped(&claimed))
     }
 
-    /// Computes a pop's size limits, so that PostgreSQL's result and the HTTP response together fit into `memory`
-    /// bytes.
+    /// Computes a pop's size limits, so that PostgreSQL's result plus the HTTP response fit into `memory` bytes.
     fn response_limit(&self, memory: usize) -> ResponseLimit {
         // Each message in the response repeats the names of queue, partition and group. Double the length of each name
         // to allow for JSON escapes.
@@ -224,8 +223,8 @@ impl PopRequest {
         }
     }
 
-    /// Returns the response of a pop that has found no messages. `conflation` says whether the group gets only the
-    /// newest message of each partition, if that is known.
+    /// Returns the response of a pop that has found no messages. `conflation` says whether the consumer group skips all
+    /// but the newest message of each partition, if that is known.
     pub fn nothing(&self, conflation: Option<bool>) -> Popped {
         let conflates = conflation.or(self.conflation).unwrap_or(false);
         let conflation_conflict = self.conflation.is_some_and(|requested| requested != conflates);

@@ -19,8 +19,8 @@ pub struct Key {
 
 pub struct WaitQueue {
     pub key: Key,
-    /// A waiting pop must hold this lock to call PostgreSQL. The mutex stores how many commits ([`Signal::changes`])
-    /// had been seen when a pop last found no messages.
+    /// A waiting pop must hold this lock to call PostgreSQL. The mutex holds the value that the commit counter
+    /// [`Signal::changes`] had at the last empty pop, so that the next pop can tell whether anything has changed.
     pub first: tokio::sync::Mutex<Option<u64>>,
     /// Tells the first waiting pop when to call PostgreSQL again.
     pub signal: watch::Sender<Signal>,
@@ -32,9 +32,9 @@ pub struct Signal {
     pub changes: u64,
     /// Time at which messages may become available without a commit, for example because a lease expires.
     pub next_delivery: Option<Instant>,
-    /// Whether the sidecar has learnt from PostgreSQL, since the last empty pop, when the next message is due.
+    /// Whether `next_delivery` is up to date: false after an empty pop, until PostgreSQL has said when to retry.
     pub is_next_delivery_known: bool,
-    /// Whether the consumer group gets only the newest message of each partition, or `None` if this is still unknown.
+    /// Whether the consumer group skips all but the newest message of each partition, or `None` if this is unknown.
     pub conflation: Option<bool>,
 }
 
@@ -50,7 +50,7 @@ impl WaitQueue {
         });
     }
 
-    /// Marks `next_delivery` as outdated after a pop has found no messages.
+    /// Records that a pop has found no messages, so the sidecar must ask PostgreSQL anew when to retry.
     pub fn found_nothing(&self, conflation: Option<bool>) {
         self.signal.send_if_modified(|signal| {
             signal.is_next_delivery_known = false;
@@ -110,7 +110,7 @@ impl WaitQueues {
         self.all().iter().filter(|queue| queue.key.group.is_none()).for_each(|queue| queue.notify());
     }
 
-    /// Returns the number of waiting pops for each tenant and [`Target::queue`].
+    /// Returns the number of waiting pops for each tenant and queue name ([`Target::queue`]).
     pub fn waiting(&self) -> Vec<(Tenant, String, usize)> {
         let queues = self.0.lock();
         let is_pop = |(key, _): &(&Key, &Entry)| key.group.is_some();

@@ -1,7 +1,7 @@
-//! The push buffer, which keeps pushes in order on the sidecar's disk during push maintenance.
+//! The push buffer: a file in which the sidecar keeps pushes, in order, while the database is under maintenance.
 //!
 //! - [`Buffer::append`] returns only when the pushes are synced to disk.
-//! - The push buffer numbers its messages consecutively, so it can count them from its first and last entries.
+//! - Buffered messages are numbered consecutively, so counting them needs only the first and the last buffered push.
 
 use crate::http::tenant::Tenant;
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ const MAX_BYTES_PER_CALL: usize = 8 << 20;
 pub struct BufferedPush {
     pub tenant: Tenant,
     pub messages: u32,
-    /// The messages as a JSON array for the database. Each message has a transaction id.
+    /// The messages as a JSON array for the database. Each message has a deduplication key.
     pub array: String,
 }
 

@@ -1,7 +1,7 @@
-//! Lets administrators work on the database while clients keep running. During push maintenance, pushes go to the push
-//! buffer. During pop maintenance, pops return no messages.
+//! Lets administrators work on the database while clients keep running. While pushes are paused for maintenance, the
+//! sidecar keeps them in a file, the push buffer. While pops are paused, they return no messages.
 //!
-//! - After push maintenance, new pushes still go to the push buffer until it is empty, so that messages stay in order.
+//! - When maintenance ends, new pushes are still buffered until the buffer is empty, so that messages stay in order.
 //! - Each active maintenance mode has a marker file next to the push buffer, so that the mode survives a restart.
 
 mod buffer;
@@ -49,7 +49,7 @@ pub struct Maintenance {
     turning: Mutex<()>,
 }
 
-/// A push on its way to the push buffer, with a channel for the result of the write.
+/// A push that waits to be buffered on disk, with a channel that reports whether the write succeeded.
 type UnwrittenPush = (BufferedPush, oneshot::Sender<bool>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -65,7 +65,7 @@ pub struct BufferStatus {
 
 impl Maintenance {
     /// Restores the maintenance modes from before the restart. Starts a task that drains the push buffer into
-    /// PostgreSQL. An unusable push buffer does not affect pushes and pops, but maintenance mode cannot be turned on.
+    /// PostgreSQL. If the buffer's file is unusable, pushes and pops still work, but maintenance cannot be turned on.
     pub fn new(folder: &Path, database: Database) -> Maintenance {
         let buffer = Arc::new(Buffer::new(folder.to_owned()));
         let opened = buffer.open();
@@ -148,7 +148,7 @@ impl Maintenance {
     /// Returns the state of the push buffer, and may block on disk I/O.
     pub fn status(&self) -> BufferStatus {
         let refused = self.buffer.refused_files();
-        // Copy the message count, because holding its watch channel's lock during `is_healthy` could deadlock.
+        // Copy the value out of the watch channel, because calling `is_healthy` with the channel locked could deadlock.
         let pending = *self.pending.borrow();
         BufferStatus {
             pending,

@@ -1,8 +1,7 @@
-//! Drains the push buffer into PostgreSQL, in order, when push maintenance ends.
+//! Sends the pushes that were buffered on disk to PostgreSQL, in order, when maintenance ends.
 //!
 //! A push leaves the push buffer only after PostgreSQL has committed it, so a crash can make the sidecar send it twice.
-//! If a message is sent twice within the queue's deduplication window, the database recognises the second copy by its
-//! transaction id.
+//! The database discards the second copy of a message if it arrives within the queue's deduplication window.
 
 use super::buffer::{Buffer, BufferedPush};
 use crate::error::CallError;
@@ -18,7 +17,7 @@ use uuid::Uuid;
 /// Initial and maximum backoff for sending buffered pushes to PostgreSQL.
 const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-/// A buffered push that PostgreSQL has refused, as saved in a file for the operator.
+/// A push that was buffered during maintenance and then refused by PostgreSQL, as saved in a file for the operator.
 #[derive(Serialize)]
 struct RefusedPush<'a> {
     tenant: Uuid,
@@ -96,7 +95,7 @@ mod tests {
     use std::sync::Mutex;
     use tempfile::{TempDir, tempdir};
 
-    /// A fake database that fails its first `failures` calls and refuses messages containing `bad`.
+    /// A fake database that refuses messages containing `bad`. `failures` is the number of calls that fail at first.
     #[derive(Clone, Default)]
     struct FakeDatabase {
         stored: Arc<Mutex<Vec<String>>>,

@@ -77,7 +77,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a push request. `queues` contains the queue of each message.
+    /// Counts a push request. `queues` contains the queue name of each pushed message.
     pub fn pushed<'a>(&self, tenant: Tenant, queues: impl Iterator<Item = &'a str>) {
         let mut messages = HashMap::<&str, u64>::new();
         queues.for_each(|queue| *messages.entry(queue).or_default() += 1);

@@ -1,4 +1,4 @@
-//! Defines the statistics of queues, and how they are added up.
+//! Defines the counters of pushes, pops and acks that the sidecar keeps, and how they are added up.
 
 use derive_more::AddAssign;
 use std::ops::AddAssign;
@@ -13,16 +13,16 @@ pub struct Tally {
     pub pop_requests: u64,
     pub pop_messages: u64,
     pub pop_empty: u64,
-    /// Number of ack requests. Acks name no queue, so they are not counted per queue.
+    /// Number of ack requests. An ack request does not name its queue, so acks are not counted per queue.
     pub ack_requests: u64,
     pub ack_success: u64,
     pub ack_failed: u64,
     /// Number of acknowledgments that have created a dead letter.
     pub dead_letters: u64,
     pub transactions: u64,
-    /// Age of the first message of each pop.
+    /// How old the first message in each pop's response was when it was popped.
     pub lag: Lag,
-    /// Number of waiting pops, sampled once a minute.
+    /// Number of pops that are waiting for messages, sampled once a minute.
     pub parked: u64,
     /// Number of database calls that have failed for a reason other than an invalid request.
     pub database_errors: u64,

@@ -13,8 +13,8 @@ use axum::http::{HeaderMap, StatusCode};
 use queen_core::names;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The header that marks the console's requests. Other websites cannot send custom headers, because the sidecar refuses
-/// CORS preflight requests.
+/// The HTTP header by which the sidecar recognises requests from its own web console. Other websites cannot send custom
+/// headers, because the sidecar refuses CORS preflight requests.
 const CONSOLE: &str = "x-queen-console";
 const FETCH_SITE: &str = "sec-fetch-site";
 
@@ -62,8 +62,8 @@ fn is_private(name: &str) -> bool {
 }
 
 /// Refuses cross-origin API requests from browsers. A valid token does not make a cross-origin request safe, because a
-/// proxy may have added it. Recognises cross-origin requests by the headers `Sec-Fetch-Site` and `Origin`. Some image
-/// requests have neither `Sec-Fetch-Site` nor `Origin`, so the header `User-Agent` is also checked.
+/// proxy may have added it. Recognises cross-origin requests by the headers `Sec-Fetch-Site` and `Origin`. Also checks
+/// `User-Agent`, because a browser may load an image without sending `Sec-Fetch-Site` or `Origin`.
 pub fn check_page(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
     let is_api = ["/api/", "/internal/"].iter().any(|root| path.starts_with(root));
     let is_same_origin = headers.get(FETCH_SITE).is_some_and(|site| site == "same-origin");

@@ -1,4 +1,4 @@
-//! Reports this sidecar's request and message counts in the JSON format of Queen MQ.
+//! Reports how many requests and messages this sidecar has handled, in JSON compatible with the broker Queen MQ.
 
 use super::context::Context;
 use crate::json::merge;
@@ -49,7 +49,7 @@ impl Activity {
         series
     }
 
-    /// Returns the Queen MQ API's list of worker processes, with this sidecar as the only worker.
+    /// Lists this sidecar as the only worker process, for compatibility with the broker Queen MQ.
     pub fn workers(&self, context: &Context) -> Value {
         let (size, idle, waiting) = context.app.database.pool_status();
         json!([{
@@ -84,8 +84,8 @@ pub fn counts(tally: &Tally) -> Value {
     })
 }
 
-/// Returns one minute's request and message counts, for one queue or for all. Acks name no queue, so per-queue
-/// statistics count a message as processed once it is popped.
+/// Returns one minute's request and message counts, for one queue or for all. An ack request does not name its queue,
+/// so a queue's statistics count a message as processed once it is popped.
 fn server_point(minute: &Minute, queue: Option<&str>) -> Value {
     let tally = minute.tally(queue);
     let processed = if queue.is_some() { tally.pop_messages } else { tally.ack_success };

@@ -26,8 +26,8 @@ const MAX_HISTORY: u32 = 31 * 24 * HOUR;
 /// `GET /api/v1/analytics/workload` reports at most this many queues, and prefers the newest.
 const MAX_QUEUES: usize = 1000;
 
-/// Responds with the current load of this process. The sidecar measures its load only once, so it reports the same
-/// value as average, minimum and maximum.
+/// Responds with the current load of this process. Average, minimum and maximum are equal, because the response is
+/// based on a single measurement.
 pub async fn system(context: Context) -> Response {
     let stat = |value: u64| json!({ "avg": value, "min": value, "max": value, "last": value });
     let (size, idle, _) = context.app.database.pool_status();
@@ -54,8 +54,8 @@ pub async fn system(context: Context) -> Response {
     })))
 }
 
-/// Responds with the history of message counts from [`crate::background_tasks::record_counts`]. The history is cached
-/// unless the request sets `from` or `to`, because every open console polls it.
+/// Responds with the past throughput and backlog that [`crate::background_tasks::record_counts`] has recorded. Every
+/// open web console polls this route, so the response is cached unless the request sets `from` or `to`.
 pub async fn history(context: Context) -> HandlerResult {
     let [queue, group, from, to] = ["queue", "group", "from", "to"].map(|name| context.text(name));
     if from.is_some() || to.is_some() {
@@ -94,8 +94,8 @@ pub async fn workers(context: Context) -> Response {
     })))
 }
 
-/// Returns one data point per queue and minute, filtered by `is_shown`. If the request names a queue, returns only the
-/// activity of this queue.
+/// Returns one data point of statistics for each queue and minute whose counters satisfy `is_shown`. If the request
+/// names a queue, returns only the activity of this queue.
 fn queue_series(context: &Context, activity: &Activity, is_shown: fn(&Tally) -> bool) -> Vec<Value> {
     let (wanted, hostname) = (context.param("queue"), process::hostname());
     let queues = activity.minutes.iter().flat_map(|minute| minute.queues.iter().map(move |queue| (minute, queue)));
@@ -123,7 +123,7 @@ pub async fn parked(context: Context) -> Response {
     ok(&activity.describe(json!({ "series": series, "replicas": replicas })))
 }
 
-/// Responds with empty retention statistics, because queen does not record what retention deletes.
+/// Responds with zeros as the numbers of old messages that retention has deleted, because queen does not count them.
 pub async fn retention(context: Context) -> HandlerResult {
     group_by(&context)?;
     let totals = json!({
@@ -140,7 +140,7 @@ fn group_by(context: &Context) -> Result<&str, Problem> {
     }
 }
 
-/// Responds with throughput and message counts, grouped by queue, `namespace` or `task`.
+/// Responds with throughput and counts of stored messages, by queue or by the queue label `namespace` or `task`.
 pub async fn workload(context: Context) -> HandlerResult {
     let group_by = group_by(&context)?;
     let activity = Activity::of(&context);

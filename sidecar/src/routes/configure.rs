@@ -10,8 +10,7 @@ use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, 
 use serde_json::{Map, Value, json};
 
 const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
-/// Returns the id of a queue. The queue's id needs its own query, because the statement that creates a queue cannot see
-/// the new row.
+/// The queue's id needs its own query, because the statement that creates a queue cannot see the new row.
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1";
 
@@ -24,7 +23,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
         return Err(Problem::bad_body(format!("the body has more than {MAX_BYTES} bytes")));
     }
     json_body::object(text, &["queue"])?;
-    // Parsing can still fail, because serde_json limits the nesting depth and `json_body` does not.
+    // Even valid JSON can fail here, because serde_json limits the nesting depth and the check above does not.
     let mut body: Map<String, Value> = serde_json::from_str(text)
         .map_err(|error| Problem::bad_body(format!("not JSON at line {} column {}", error.line(), error.column())))?;
     let Some(queue) = body.get("queue").and_then(Value::as_str).map(str::to_owned) else {
@@ -57,7 +56,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
 }
 
 /// Reads the queue options from the request's `options` object, or else from the top level of the body. Ignores unknown
-/// options, as Queen MQ does.
+/// options, for compatibility with the broker Queen MQ.
 fn options(body: &mut Map<String, Value>) -> Result<Map<String, Value>, Problem> {
     let mut options = match body.remove("options") {
         Some(Value::Object(options)) => options,
@@ -93,14 +92,14 @@ impl Change {
     }
 }
 
-/// Removes the admin-only queue options ([`GOVERNANCE_OPTIONS`]) from the request of a non-admin. Any client may send
-/// admin-only options unchanged, because Queen MQ's clients always send all queue options. For a new queue, every
-/// client may set all queue options except `deadLetterEffect`. Returns 403 if the request would change an admin-only
-/// option.
+/// Removes the admin-only queue options ([`GOVERNANCE_OPTIONS`]) from the request of a non-admin. A request may repeat
+/// the current value of an admin-only option, because clients written for the broker Queen MQ always send all options.
+/// A client that creates a queue may set every option except `deadLetterEffect`. Returns 403 if the request would
+/// change an admin-only option.
 async fn without_governance(context: &Context, queue: &str, change: Change) -> Result<Change, Problem> {
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
-        // Only admins may set `deadLetterEffect`, even on a new queue, because the sidecar runs the function that it
-        // names.
+        // Even on a new queue, only admins may set the option `deadLetterEffect`, because it names an SQL function that
+        // the sidecar will run.
         if change.apply(&QueueOptions::configured_default())?.dead_letter_effect.is_empty() {
             return Ok(change);
         }
@@ -113,7 +112,7 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
         return Err(Problem::new(StatusCode::FORBIDDEN, error));
     }
-    // Do not write the admin-only options back, because this could undo an admin's concurrent change.
+    // Leave out the admin-only options, because writing their old values could undo an admin's concurrent change.
     let mut options = match change.mode {
         "merge" => change.options,
         _ => serde_json::from_str(&wanted.to_json()).map_err(|_| CallError::Lost)?,

@@ -58,10 +58,10 @@ pub async fn respond(uri: Uri, headers: HeaderMap) -> Response {
             let compressed = COMPRESSED.get(name).filter(|_| accepted.contains("gzip")).cloned();
             let encoding = compressed.as_ref().map(|_| [(CONTENT_ENCODING, "gzip")]);
             let body = compressed.unwrap_or(Bytes::from_static(file.contents()));
-            // Browsers may cache the file indefinitely, because its name contains a hash of its content.
+            // Browsers may cache a console file indefinitely, because its name contains a hash of its content.
             ("public, max-age=31536000, immutable", content_type(name), encoding, body)
         }
-        // No console page has a dot in its path, so this request asks for a missing file.
+        // A path with a dot names a file, never a page of the web console, so respond that the file is missing.
         None if name.contains('.') => return StatusCode::NOT_FOUND.into_response(),
         _ => {
             let page = shell().replace("{{console}}", &folder_address(uri.path())).replace("{{version}}", &VERSION);

@@ -82,12 +82,13 @@ impl Context {
         }
     }
 
-    /// Returns whether to redact payloads. Read-only clients always get redacted payloads.
+    /// Returns whether to hide sensitive payload fields from the caller, which is always so for read-only clients.
     pub fn is_redacted(&self) -> Result<bool, Problem> {
         Ok(!self.caller.may_change || self.flag("redacted")?.unwrap_or(false))
     }
 
-    /// Returns the query parameters `limit` and `offset`. Ignores an invalid `limit` or `offset`, as Queen MQ does.
+    /// Returns the query parameters `limit` and `offset`. Replaces invalid values with the defaults, for compatibility
+    /// with the broker Queen MQ.
     pub fn page(&self, default_limit: i32) -> (i32, i32) {
         let number = |name| self.number::<i32>(name).ok().flatten().filter(|number| *number >= 0);
         (number("limit").unwrap_or(default_limit).min(MAX_PAGE), number("offset").unwrap_or(0))
@@ -102,7 +103,7 @@ impl Context {
         Ok(json(StatusCode::OK, self.list(statement, params).await?))
     }
 
-    /// Returns the JSON of a query for a list.
+    /// Runs a query that returns a JSON list, or takes its result from the cache if the client allows it.
     pub async fn list(&self, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
         let tenant = self.caller.tenant;
         let query = async { self.app.database.query(tenant, statement, params).await.map(Some) };
@@ -116,19 +117,20 @@ impl Context {
         Ok(json(StatusCode::OK, found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))?))
     }
 
-    /// Calls an SQL function that changes something, and returns its JSON. The audit log records the caller's name.
+    /// Calls an SQL function that changes something, and returns its JSON. The audit log names the HTTP caller.
     pub async fn change(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         self.call(CallKind::Ordinary, statement, params).await
     }
 
-    /// Like [`Context::change`], but with a custom [`CallKind`]. Returns null if the SQL function returns nothing.
+    /// Calls an SQL function that changes data, like [`Context::change`], but `kind` can mark the call as expensive.
+    /// Returns JSON `null` if the SQL function has no result.
     pub async fn call(&self, kind: CallKind, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         let call = Call::new(kind, self.caller.tenant, statement, params);
         let result = self.app.database.call_with(Call { actor: self.caller.subject.as_deref(), ..call }).await?;
         if result.is_empty() { Ok(Value::Null) } else { serde_json::from_str(&result).map_err(|_| CallError::Lost) }
     }
 
-    /// Runs a query, and parses its JSON. Never returns a cached result.
+    /// Runs a query, and parses its JSON. Always asks PostgreSQL, bypassing the sidecar's caches.
     pub async fn read<T: DeserializeOwned>(&self, statement: Statement, params: &[Param<'_>]) -> Result<T, CallError> {
         let result = self.app.database.query(self.caller.tenant, statement, params).await?;
         serde_json::from_str(&result).map_err(|_| CallError::Lost)

@@ -1,4 +1,4 @@
-//! Reads the message counts of queues. A queue can have a million partitions, so totals are cached and partitions are
+//! Counts the messages stored in queues. A queue can have a million partitions, so totals are cached and partitions are
 //! listed page by page.
 
 use super::context::Context;
@@ -8,17 +8,17 @@ use axum::http::StatusCode;
 use serde_json::Value;
 
 const DEFAULT_LIMIT: i32 = 1000;
-/// A special page size that makes a query return the totals of all partitions without listing them.
+/// A special page size that makes a query count the messages of all partitions without listing the partitions.
 const ALL_PARTITIONS: i32 = i32::MAX - 1;
 
-/// Returns the requested page of a partition list: the last partition of the previous page, if any, and the page size.
+/// Returns which partitions the client wants listed: the partition to start after, if any, and the page size.
 pub fn range(context: &Context) -> (Option<String>, i32) {
     (context.text("after"), context.page(DEFAULT_LIMIT).0.max(1))
 }
 
-/// Reads one page of a queue's partition list. `totals` in the result counts the messages of all partitions. If the
-/// partition list has several pages, `totals` comes from a cache, because counting can take seconds. Returns 404 if the
-/// queue does not exist.
+/// Reads one page of a queue's partition list. The result's field `totals` counts the messages of the whole queue. If
+/// the partition list has several pages, `totals` comes from a cache, because counting can take seconds. Returns 404 if
+/// the queue does not exist.
 pub async fn page(context: &Context, statement: Statement, params: &[Option<String>]) -> Result<Value, Problem> {
     let (after, limit) = range(context);
     let with_range = |after: Option<String>, limit: i32| [params, &[after, Some(limit.to_string())]].concat();

@@ -1,4 +1,4 @@
-//! `/api/v1/dlq/…`: the routes for dead letters and the audit log that Queen MQ does not have.
+//! `/api/v1/dlq/…`: routes for dead letters and the audit log, beyond those shared with the broker Queen MQ.
 
 use super::context::{Context, HandlerResult, ok};
 use super::dlq::check_maintenance;

@@ -1,4 +1,4 @@
-//! `/api/v1/dlq…`: lists, deletes and replays dead letters, with the same routes as Queen MQ.
+//! `/api/v1/dlq…`: lists, deletes and replays dead letters, with routes that are compatible with the broker Queen MQ.
 
 use super::context::{Context, HandlerResult, ok};
 use crate::database::Statement;

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json as value;
 
-/// The version of Queen MQ whose API the sidecar offers.
+/// The sidecar's HTTP API is compatible with this version of the broker Queen MQ.
 const API_VERSION: &str = "1.6.0";
 
 pub async fn status() -> Response {

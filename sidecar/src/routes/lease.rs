@@ -11,11 +11,11 @@ const EXTEND: Statement = "SELECT queen.renew_lease_json($1, $2)";
 const DEFAULT_SECONDS: i64 = 60;
 
 pub async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) -> HandlerResult {
-    // Ignore an invalid body, as Queen MQ does.
+    // If the request body is invalid, use `DEFAULT_SECONDS`, for compatibility with the broker Queen MQ.
     let [seconds] = json_body::optional_object(&body, &["seconds"]).unwrap_or_default();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or(DEFAULT_SECONDS);
     let seconds = seconds.clamp(1, MAX_LEASE_SECONDS.into()) as i32;
-    // Treat an invalid lease id like the id of a lease that has ended.
+    // Respond to a malformed lease id as if the lease had ended.
     let mut renewed = context.change(EXTEND, &[&ids::parse(&lease).unwrap_or_default(), &seconds]).await?;
     renewed["leaseId"] = lease.into();
     Ok(ok(&renewed))

@@ -1,4 +1,4 @@
-//! `GET /api/v1/status/now`: the problems and counts that all pages of the console show.
+//! `GET /api/v1/status/now`: the broker's current problems and key figures, shown on every page of the web console.
 
 use super::console;
 use super::context::{Context, HandlerResult, ok};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 const MAX_ITEMS: usize = 50;
-/// Maximum size of the problem list in a status response, in bytes.
+/// Maximum size in bytes of the list of problems that the web console shows to operators.
 const MAX_ITEM_BYTES: usize = 20 << 10;
 
 pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
@@ -46,8 +46,8 @@ pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     Ok(([(ETAG, tag)], ok(&body)).into_response())
 }
 
-/// Returns whether the caller may approve a replay plan. An approver needs read-write access, and must not be the
-/// replay plan's author.
+/// Returns whether the caller may approve a plan to replay dead letters. Approving a plan needs read-write access, and
+/// authors cannot approve their own plans.
 fn may_approve(context: &Context, plan: &Value) -> bool {
     let planner = plan["by"].as_str().unwrap_or_default();
     context.caller.may_change && context.caller.subject.as_deref().is_some_and(|name| !is_same_person(name, planner))

@@ -18,10 +18,10 @@ pub struct MessageList {
     pub to: Option<String>,
     pub limit: i64,
     pub offset: i64,
-    /// The ids of the partitions to search.
+    /// The ids of the partitions whose messages are listed.
     pub partitions: Option<Vec<String>>,
-    /// If set, only the messages at these offsets are listed. The message with the offset `offsets[i]` is in the
-    /// partition `partitions[i]`.
+    /// If set, only the messages at these offsets are listed. Each offset belongs to the partition at the same index in
+    /// `partitions`.
     pub offsets: Option<Vec<i64>>,
     pub after: Option<String>,
 }

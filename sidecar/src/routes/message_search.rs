@@ -42,7 +42,7 @@ const NO_MESSAGE: &str = "there is no such message";
 /// Number of messages in the first response of `GET /api/v1/messages/tail`.
 const FIRST_MESSAGES: i32 = 20;
 
-/// The result of a message search: the positions of the matches, and extra fields for the response.
+/// The result of a search: each matching message's partition and offset, and other fields to pass on to the client.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Found {
@@ -53,13 +53,13 @@ struct Found {
 }
 
 impl Found {
-    /// Responds with the found messages in the format of `GET /api/v1/messages`, plus the search's extra fields.
+    /// Responds with the found messages in the format of `GET /api/v1/messages`, plus the JSON fields in `self.rest`.
     async fn respond(self, context: &Context, queue: Option<String>) -> HandlerResult {
         let limit = self.offsets.len() as i64;
         let (partitions, offsets) = (Some(self.partition_ids), Some(self.offsets));
         let list = MessageList { queue, limit, partitions, offsets, ..MessageList::default() };
         let mut body = list.query(context).await?;
-        // Append the fields of `rest` as text, because parsing and rewriting the response could alter payloads.
+        // Add the other fields to the JSON as text, because parsing and rewriting it could alter message payloads.
         body.pop();
         body.push(',');
         body.push_str(&Value::Object(self.rest).to_string()[1..]);
@@ -104,20 +104,20 @@ pub async fn reveal(context: Context, body: Bytes) -> HandlerResult {
 }
 
 /// Responds with the messages that were added to a queue since the client's previous request. If there are no new
-/// messages, waits for a commit.
+/// messages, waits until a push to the queue commits.
 pub async fn tail(context: Context) -> HandlerResult {
     let queue = context.text("queue").ok_or_else(|| Problem::bad_request("queue is required"))?;
     let (partition, after) = (context.text("partition"), context.text("after"));
     let wait = Duration::from_secs(context.number("wait")?.unwrap_or(0)).min(MAX_WAIT);
     let limit = if after.is_none() { FIRST_MESSAGES } else { context.limit()? };
     let deadline = Instant::now() + wait;
-    // Subscribe to the queue's commits before querying it, so that no new message is missed.
+    // Listen for committed pushes before querying the queue, so that no new message is missed.
     let mut commits = context.app.pops.commits(context.caller.tenant, &queue);
     loop {
         let mut found = context.read::<Found>(TAIL, &[&queue, &partition, &after, &limit]).await?;
         let took = found.rest.remove("milliseconds").and_then(|took| took.as_u64()).map(Duration::from_millis);
-        // Each query for new messages reads all partitions of the queue. After a slow query, pause nine times as long
-        // as it took, to limit the load on PostgreSQL.
+        // Checking for new messages can be slow, because it reads all partitions of the queue. After a slow query,
+        // pause nine times as long as it took, to limit the load on PostgreSQL.
         let next_query = Instant::now() + took.filter(|took| *took >= FAST_QUERY).unwrap_or_default() * 9;
         if after.is_none() || !found.offsets.is_empty() || !commits.next(next_query, deadline).await {
             let next_in = next_query.saturating_duration_since(Instant::now());

@@ -1,4 +1,4 @@
-//! `/api/v1/messages…`: lists stored messages, and handles the dead letters of a message.
+//! `/api/v1/messages…`: shows stored messages, and deletes or replays the dead letters of a failed message.
 
 use super::context::{Context, HandlerResult, json, ok};
 use super::dlq::{check_maintenance, replay_record};
@@ -29,7 +29,7 @@ pub async fn list(context: Context) -> HandlerResult {
         return Err(Problem::bad_request(format!("status must be one of {}", STATUSES.join(", "))));
     }
     for (name, time) in [("from", &from), ("to", &to)] {
-        // Validate `from` and `to` here, because PostgreSQL parses them only if it finds messages.
+        // Validate the time range here, because the SQL query notices an invalid time only if it finds messages.
         if time.as_ref().is_some_and(|time| timestamps::parse(time).is_none()) {
             return Err(Problem::bad_request(format!("{name} must be a time such as 2026-01-31T12:00:00Z")));
         }
@@ -53,8 +53,8 @@ pub async fn list(context: Context) -> HandlerResult {
     Ok(json(StatusCode::OK, list.query(&context).await?))
 }
 
-/// Returns the most recently written partitions, so that listing messages need not read every partition. Returns `None`
-/// if there are fewer than [`MAX_PARTITIONS`] partitions.
+/// Returns the most recently written partitions, so that listing messages need not read every partition. Returns
+/// `None`, meaning all partitions, if there are fewer than [`MAX_PARTITIONS`].
 async fn last_written(context: &Context, queue: Option<String>) -> Result<Option<Vec<String>>, CallError> {
     let sample = context.sample(LAST_WRITTEN, &[queue]).await?;
     let written = sample.result.as_array().filter(|written| written.len() >= MAX_PARTITIONS);

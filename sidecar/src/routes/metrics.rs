@@ -51,7 +51,7 @@ pub async fn prometheus(State(app): State<Shared>) -> Response {
     write_values(&app, &mut text).await;
     write_calls(&app, &mut text);
     write_own_queues(&app, &mut text);
-    // Report message counts only from a writable database, because those of a standby could be outdated.
+    // Count stored messages only if the database is writable, because a standby's data could be outdated.
     let is_up = timeout(DATABASE_TIMEOUT, app.database.health()).await.is_ok_and(|database| database.is_healthy());
     text.value("queen_database_up", "1 if the database answers and can store messages.", u8::from(is_up));
     if is_up {

@@ -49,7 +49,7 @@ pub fn router(app: Shared) -> Router {
         .layer(DefaultBodyLimit::disable())
         .layer(axum::middleware::from_fn_with_state(app.clone(), request::handle))
         .with_state(app);
-    // Wrap the whole axum `Router` in this layer, because per-route layers run before axum adds the `Allow` header.
+    // The middleware for 405 responses wraps the whole router, because axum adds `Allow` after per-route middleware.
     Router::new().fallback_service(served).layer(axum::middleware::map_response(request::explain_wrong_method))
 }
 

@@ -40,8 +40,7 @@ fn concrete(path: &str) -> String {
     path.split('/').map(|part| if part.starts_with('{') { "x" } else { part }).collect::<Vec<_>>().join("/")
 }
 
-/// Returns the methods of a route. Sends an unsupported OPTIONS request, because the 405 response lists the route's
-/// methods.
+/// Sends an unsupported OPTIONS request, because the 405 response lists the route's methods.
 async fn allowed(router: &Router, path: &str) -> Option<BTreeSet<String>> {
     let request = Request::builder().method(Method::OPTIONS).uri(concrete(path)).body(Body::empty()).unwrap();
     let answer = router.clone().oneshot(request).await.unwrap();

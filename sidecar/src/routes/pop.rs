@@ -1,4 +1,4 @@
-//! `GET /api/v1/pop…`: pops from a queue, from a partition, or from all queues with a given `namespace` or `task`.
+//! `GET /api/v1/pop…`: pops from a queue, a partition, or all queues with a given `namespace` or `task` label.
 
 use super::ack::QUEUE_MODE;
 use super::context::{Context, HandlerResult, json};
@@ -18,7 +18,7 @@ const DEFAULT_BATCH: i32 = 200;
 /// Maximum number of messages in a pop, so that one consumer cannot lease a huge backlog.
 const MAX_BATCH: i32 = 100_000;
 const MAX_PARTITIONS: i32 = 1000;
-/// Maximum duration of a lease that a client can request: 12 hours. A client can extend its lease later.
+/// Maximum duration of a lease that a client can request: 12 hours. Leases can be extended later.
 pub const MAX_LEASE_SECONDS: i32 = 12 * 60 * 60;
 /// Delay before answering a long poll while pops are paused for maintenance, so that clients do not retry in a tight
 /// loop.
@@ -29,8 +29,8 @@ pub async fn no_head() -> impl IntoResponse {
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET")])
 }
 
-/// Runs a pop and responds with its messages. A failed pop also returns the keys `success` and `messages`, because
-/// clients of Queen MQ expect them.
+/// Runs a pop and responds with its messages. The response to a failed pop also has the keys `success` and `messages`,
+/// because clients written for the broker Queen MQ expect them.
 pub async fn respond(context: Context, Path(path): Path<Vec<String>>) -> HandlerResult {
     pop(&context, path).await.map_err(|mut problem| {
         problem.body["success"] = false.into();
@@ -131,7 +131,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
         auto_ack,
         subscription_mode: match mode.trim().to_ascii_lowercase().as_str() {
             "new" | "new-only" | "new_only" | "newonly" => "new",
-            // As in Queen MQ, an unknown subscription mode means `all`.
+            // For compatibility with the broker Queen MQ, treat an unknown `subscriptionMode` as `all`.
             _ => "all",
         },
         subscription_from: context.param("subscriptionFrom").map(str::to_owned),

@@ -64,7 +64,7 @@ fn check(item: &PushItem<'_>) -> Result<(), NameError> {
 
 fn bad_name(index: usize, error: &NameError) -> Problem {
     Problem::bad_body(match error {
-        // Use the same error text as Queen MQ.
+        // Keep this error text, for compatibility with the broker Queen MQ.
         NameError::TransactionIdTooLong { .. } => {
             format!("transactionId of item {index} exceeds the 65535-byte limit")
         }
@@ -76,8 +76,8 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
     Ok(json(status, serde_json::to_string(results).map_err(|_| CallError::Lost)?))
 }
 
-/// Writes pushed messages to the push buffer. Gives each message a transaction id, so that the database stores it only
-/// once, even if the sidecar sends it twice.
+/// Buffers pushed messages on disk during maintenance. Gives each message a deduplication key (`transaction_id`), so
+/// that the database stores it only once, even if the sidecar sends it twice.
 async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
@@ -92,7 +92,7 @@ async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'
     respond(StatusCode::CREATED, &buffered(&items, &ids, "buffered"))
 }
 
-/// Builds the response for messages in the push buffer. Buffered messages get provisional ids, because PostgreSQL
+/// Builds the response to a push that was buffered on disk. Buffered messages get provisional ids, because PostgreSQL
 /// assigns the final ones.
 fn buffered<'a>(items: &'a [PushItem<'_>], ids: &'a [String], status: &'static str) -> Vec<Pushed<'a>> {
     let mut first = HashMap::new();

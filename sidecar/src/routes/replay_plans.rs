@@ -1,4 +1,4 @@
-//! `/api/v1/dlq/plans…`: replay plans for dead letters.
+//! `/api/v1/dlq/plans…`: manages replay plans, which are lists of dead letters to push again at a limited rate.
 
 use super::context::{Context, HandlerResult, json, ok};
 use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, MAKE_PLAN, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
@@ -14,9 +14,9 @@ use serde_json::{Value, json as value};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Timeout for the SQL functions named in the queue option `deadLetterEffect`.
+/// Timeout for the user-defined SQL functions that describe what a replay means for the business.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of dead letters in one response of `GET /api/v1/dlq/plans/{id}/records`.
+/// Maximum page size when listing the dead letters that are selected for a replay.
 const MAX_RECORDS: i32 = 500;
 
 fn plan_id(id: &str) -> Result<Uuid, Problem> {
@@ -62,9 +62,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     Ok(json(status, plan.to_string()))
 }
 
-/// Summarises a replay plan's dead letters with the SQL function named in the queue option `deadLetterEffect`. Returns
-/// null if none of the replay plan's queues sets `deadLetterEffect`. If a `deadLetterEffect` function fails or times
-/// out, the replay plan's dry run still succeeds and shows the error.
+/// Describes what replaying a plan's dead letters means for the business, by calling the user-defined SQL function that
+/// each queue names in its option `deadLetterEffect`. Returns null if no queue in the plan has this option set. Errors
+/// and timeouts become part of the result, so that a user's faulty function cannot break the preview of a replay.
 async fn effect(context: &Context, body: &str) -> Value {
     let params: [Param<'_>; 1] = [&body];
     let call = Call::new(CallKind::Expensive, context.caller.tenant, EFFECT, &params);
@@ -92,8 +92,8 @@ fn note(body: &Bytes) -> Result<Option<String>, Problem> {
 pub async fn approve(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
     let (id, note) = (plan_id(&id)?, note(&body)?);
     if context.caller.subject.is_none() {
-        // Anonymous clients may not approve a replay plan, because the sidecar's login would be recorded as the
-        // approver.
+        // Anonymous clients may not approve a replay of dead letters, because the sidecar's PostgreSQL user would be
+        // recorded as the approver.
         let error =
             "approving needs an authenticated subject: a token with the claim sub, or SQL with a personal login";
         return Err(Problem::new(StatusCode::FORBIDDEN, error));

@@ -1,4 +1,4 @@
-//! `/api/v1/resources/…`: message counts by queue, `namespace` and `task`.
+//! `/api/v1/resources/…`: counts of stored messages, by queue or by the queue labels `namespace` and `task`.
 
 use super::activity::per_second;
 use super::context::{Context, HandlerResult, json, ok};
@@ -22,7 +22,7 @@ const STATUS: Statement = "SELECT queen.queue_status($1, $2, CASE $3 WHEN 'name'
 const FIND: Statement = "SELECT queen.find_names($1)::text";
 const DROP: Statement = "SELECT queen.drop_queue($1)::text";
 
-/// Responds with the message counts for each value of the queue option `namespace` or `task`.
+/// Responds with the counts of stored messages, added up over queues with the same `namespace` or `task` label.
 pub async fn sums(context: Context, key: &str) -> HandlerResult {
     Ok(ok(&value!({ key: context.sample(samples::COUNTS, &[]).await?.result[key] })))
 }
@@ -47,16 +47,16 @@ pub async fn queue(context: Context, Path(queue): Path<String>) -> HandlerResult
 /// Responds with the number of messages that a consumer group still has to process.
 pub async fn depth(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let page = counts::page(&context, DEPTH, &[Some(queue), context.text("group")]).await?;
-    // Write the totals before the partitions, because client scripts take the first `pending` in the response as the
-    // total.
+    // Write the queue's totals before its partitions, because client scripts read the first JSON key `pending` as the
+    // backlog of the whole queue.
     let totals = page["totals"].to_string();
     let totals = totals.trim_end_matches('}');
     let body = format!("{totals},\"partitions\":{},\"next\":{}}}", page["partitions"], page["next"]);
     Ok(json(StatusCode::OK, body))
 }
 
-/// Responds with a queue's consumer groups, and with one group's lag in each partition. The query parameter `group`
-/// defaults to the group with the largest lag.
+/// Responds with a queue's consumer groups, and with one group's lag in each partition. If the request names no
+/// `group`, shows the consumer group that is furthest behind.
 pub async fn partitions(context: Context, Path(queue): Path<String>) -> HandlerResult {
     let order = context.text("order").unwrap_or_else(|| "behind".to_owned());
     if !["behind", "name"].contains(&order.as_str()) {

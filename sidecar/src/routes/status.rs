@@ -1,4 +1,4 @@
-//! `/api/v1/status…` and `/api/v1/stats/refresh`: counts of stored messages, and the activity of this sidecar.
+//! `/api/v1/status…` and `/api/v1/stats/refresh`: counts of stored messages, and of this sidecar's requests.
 
 use super::activity::{Activity, round};
 use super::context::{Context, HandlerResult, ok};
@@ -18,7 +18,8 @@ use serde_json::{Value, json};
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
-/// Returns whether the fields `keys` of a queue's JSON have the `wanted` values. `None` accepts every value.
+/// Returns whether a queue passes a filter: each JSON field named in `keys` must equal its counterpart in `wanted`,
+/// unless that is `None`.
 fn has_values<const N: usize>(queue: &Value, keys: [&str; N], wanted: &[Option<String>; N]) -> bool {
     keys.iter().zip(wanted).all(|(key, wanted)| wanted.as_ref().is_none_or(|wanted| queue[*key] == *wanted))
 }
@@ -121,8 +122,8 @@ pub async fn buffers(State(app): State<Shared>) -> Response {
     }))
 }
 
-/// Returns the current numbers of queues and partitions. Despite its name, this route refreshes nothing, because queen
-/// counts messages on demand.
+/// Returns the current numbers of queues and partitions. The route `/api/v1/stats/refresh` has nothing to refresh,
+/// because queen counts messages on demand.
 pub async fn refresh(context: Context) -> HandlerResult {
     let sample = context.sample(COUNTS, &[]).await?;
     let overview = &sample.result["overview"];

@@ -1,5 +1,5 @@
-//! `/api/v1/system/…`, `/internal/…` and `/auth/…`: maintenance mode, the caller's roles, and routes that only matter
-//! for clusters of Queen MQ.
+//! `/api/v1/system/…`, `/internal/…` and `/auth/…`: maintenance mode, the caller's roles, and cluster routes that exist
+//! only for compatibility with the broker Queen MQ.
 
 use super::context::{Context, HandlerResult, json, ok};
 use crate::error::Problem;
@@ -100,8 +100,8 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
     Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "").with_body(body))
 }
 
-/// Responds that this sidecar shares no state with other sidecars. Unlike the servers of a Queen MQ cluster, sidecars
-/// coordinate only through PostgreSQL.
+/// Responds that this sidecar shares no state with other sidecars. Sidecars coordinate only through PostgreSQL, so the
+/// route exists just for compatibility with the broker Queen MQ.
 pub async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Response {
     ok(&value!({
         "enabled": false,
@@ -118,8 +118,8 @@ pub async fn notify(context: Context, body: Bytes) -> HandlerResult {
     Ok(ok(&value!({ "status": "ok" })))
 }
 
-/// For each role, highest first: its name, a route that requires it, and its access levels. [`me`] determines a token's
-/// role by testing the token against each route in `ROLES`.
+/// The roles of clients, most powerful first, each with a route that requires the role and the access levels it grants.
+/// [`me`] finds a caller's role by checking which of these routes the caller's token may use.
 const ROLES: [(&str, Method, &str, &[&str]); 4] = [
     ("admin", Method::GET, "/api/v1/system/maintenance", &["read-only", "read-write", "admin"]),
     ("read-write", Method::POST, "/api/v1/ack", &["read-only", "read-write"]),
@@ -127,8 +127,8 @@ const ROLES: [(&str, Method, &str, &[&str]); 4] = [
     ("write-only", Method::POST, "/api/v1/push", &[]),
 ];
 
-/// Returns the name and the rights of the caller. Checks the token here, because the middleware does not check tokens
-/// for this public route.
+/// Returns the name and the rights of the caller. Checks the caller's token here, because the middleware does not
+/// authenticate requests to this public route.
 pub async fn me(context: Context, headers: HeaderMap) -> Response {
     let app = &context.app;
     for (role, method, path, levels) in ROLES {

@@ -32,8 +32,8 @@ async fn call(context: &Context, statement: Statement, params: &[Param<'_>]) -> 
     Ok(json(StatusCode::OK, result.map_err(with_code)?))
 }
 
-/// Adds a `code` to an error about a scheduled message, because clients of Queen MQ need the code to recognise the
-/// error.
+/// Adds the field `code` to an error about a scheduled message, because clients written for the broker Queen MQ
+/// recognise errors by this field.
 fn with_code(error: CallError) -> Problem {
     match error.kind() {
         Some(kind) => Problem::from(error).with_code(kind.verdict()),

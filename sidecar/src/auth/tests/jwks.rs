@@ -157,7 +157,7 @@ async fn missing_key_set_is_503() {
     publisher.answer(503, "");
     let auth = publisher.auth(&[]);
     assert_eq!(push(&auth, &rsa(Some("rsa-1"))).await, refused(503, "The token keys are not available"));
-    // Tokens that are signed with a key from the sidecar's settings do not need the issuer's keys.
+    // While the issuer is down, the sidecar still accepts tokens that it can verify with a key from its own settings.
     let auth = publisher.auth(&["--jwt-secret", SECRET, "--jwt-public-key", RSA_PUBLIC]);
     assert_eq!(push(&auth, &token(&admin())).await, alice());
     assert_eq!(push(&auth, &rsa(None)).await, alice());

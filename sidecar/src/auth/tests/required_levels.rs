@@ -1,4 +1,4 @@
-//! The access right that each HTTP route of the Queen MQ API needs.
+//! Tests the access right needed for each HTTP route that the sidecar shares with the broker Queen MQ.
 
 use crate::auth::Level::{self, Admin, Public, ReadOnly, ReadWrite, WriteOnly};
 use crate::auth::required_level;
