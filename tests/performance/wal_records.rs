@@ -9,7 +9,8 @@ const ROUNDS: usize = 5;
 
 const PUSH: &str = r#"SELECT queen.push_batch('[{"queue": "orders", "partition": "ada", "payload": 1}]')"#;
 const POP: &str = "SELECT lease_id FROM queen.pop('orders', 'billing', subscription_mode => 'all')";
-const ACK: &str = "SELECT queen.ack_lease((SELECT lease_id FROM queen.cursor))";
+const ACK: &str =
+    "SELECT queen.ack_lease((SELECT lease_id FROM queen.cursor UNION ALL SELECT lease_id FROM queen.delivery))";
 
 /// Returns the WAL records that a statement writes, without its commit.
 async fn records(backend: &Backend, statement: &str) -> u64 {
@@ -24,9 +25,10 @@ async fn records(backend: &Backend, statement: &str) -> u64 {
 }
 
 /// Pushes, pops and acknowledges one message several times. Returns the lowest number of records of each call.
-async fn records_of_one_message(waiting: usize) -> [u64; 3] {
+async fn records_of_one_message(parallel: &str, waiting: usize) -> [u64; 3] {
     let backend = Backend::open(&cluster().fresh_database().await).await;
-    // The first calls create the queue and the group.
+    backend.run(&format!(r#"SELECT queen.configure('orders', '{{"parallel": "{parallel}"}}')"#)).await;
+    // The first calls create the partition and the group.
     for call in std::iter::repeat_n(PUSH, waiting + 1).chain([POP, ACK]) {
         backend.run(call).await;
     }
@@ -41,10 +43,17 @@ async fn records_of_one_message(waiting: usize) -> [u64; 3] {
 
 #[tokio::test]
 async fn message_in_a_drained_partition_writes_few_wal_records() {
-    assert_eq!(records_of_one_message(0).await, [5, 2, 4]);
+    assert_eq!(records_of_one_message("none", 0).await, [5, 2, 4]);
 }
 
 #[tokio::test]
 async fn message_in_a_full_queue_writes_few_wal_records() {
-    assert_eq!(records_of_one_message(100).await, [3, 2, 2]);
+    assert_eq!(records_of_one_message("none", 100).await, [3, 2, 2]);
+}
+
+#[tokio::test]
+async fn message_in_a_full_parallel_partition_writes_few_wal_records() {
+    let [push, pop, ack] = records_of_one_message("all", 100).await;
+    // A pop writes 6 records. Every 100 ms, it also writes one delivery hint and moves another, which takes 6 more.
+    assert!(push == 3 && pop <= 12 && ack == 2, "{push}, {pop}, {ack}");
 }
