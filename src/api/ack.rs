@@ -39,8 +39,8 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
     Status::parse(status).ok_or_else(|| unknown_status(status.unwrap_or_default()))
 }
 
-/// Returns an error if an acknowledgment has an unknown status. The SQL functions for the sidecar skip this check,
-/// because the HTTP API treats an unknown status as `failed`.
+/// Returns an error if an acknowledgment has an unknown status. The SQL functions for the sidecar do not validate
+/// statuses, because the HTTP API treats an unknown status as `failed`.
 pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
     match items.into_iter().find_map(|item| item.unknown_status.as_deref()) {
         Some(status) => Err(unknown_status(status)),
@@ -117,8 +117,7 @@ pub fn ack_batch(call: &Call, args: AckBatchArguments<'_>) -> Result<Datum> {
     };
     let mut rows = call.rows();
     for (n, Acknowledged { transaction_id, result }) in results.iter().enumerate() {
-        // Replace NUL characters in the transaction id, because JSON can contain them, but PostgreSQL's type text
-        // cannot.
+        // Replace NUL characters in the client's `transaction_id`, because JSON allows them, but SQL text does not.
         rows.put(&columns(n as i32, &transaction_id.replace('\0', "\u{fffd}"), result));
     }
     rows.done()

@@ -19,7 +19,7 @@ pub fn group(name: Option<&str>) -> Result<&str> {
     Ok(name)
 }
 
-/// Returns the session tenant's queue with this name.
+/// Returns the queue with this name that belongs to the session's tenant.
 ///
 /// # Errors
 /// Returns `InvalidName` if the name is not allowed, or `QueueNotFound` if the session's tenant has no queue with this

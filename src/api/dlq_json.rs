@@ -16,7 +16,7 @@ use queen_core::id;
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
-/// Maximum size of a page of dead letters, in bytes. A dead letter that exceeds the maximum gets a page of its own.
+/// Maximum size in bytes of a page of listed dead letters. A dead letter that exceeds it gets a page of its own.
 const PAGE_BYTES: usize = 16 << 20;
 
 arguments! {
@@ -157,6 +157,6 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         status: &record.status,
         hops: record.hops,
     };
-    // `to_string` cannot fail here, because all fields are texts, numbers, booleans or valid JSON.
+    // Serializing the dead letter cannot fail, because all its fields are texts, numbers, booleans or valid JSON.
     serde_json::to_string(&json).unwrap_or_default()
 }

@@ -26,7 +26,7 @@ arguments! {
     }
 }
 
-/// The checked arguments of a seek.
+/// The validated arguments of `queen.seek`, which moves a consumer group's position in a queue.
 struct Seek<'a> {
     queue: Queue,
     group: &'a str,

@@ -79,7 +79,7 @@ pub fn renew_lease_json(call: &Call, args: RenewLeaseArguments) -> Result<Datum>
     let renewed = renew(&args)?;
     let partitions = renewed.iter().map(|one| one.pid).collect::<BTreeSet<_>>().len();
     let end = first_end(&renewed).map(iso);
-    // Return the end of the lease under three names, because published client libraries read different names.
+    // Return the lease's expiry time under three JSON keys, because published client libraries read different keys.
     let response = serde_json::json!({
         "success": end.is_some(), "renewed": partitions, "newExpiresAt": end, "expiresAt": end, "lease_expires_at": end,
     });

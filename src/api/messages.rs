@@ -18,10 +18,10 @@ use queen_core::names;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-/// The content of a message as an SQL function returns it, for example redacted or cut.
+/// A message's payload and headers as a SQL function returns them, possibly redacted or truncated.
 pub(super) struct Content<'a> {
     pub payload: Cow<'a, str>,
-    /// Length of the payload before it was cut.
+    /// Length of the payload in bytes, before it was truncated.
     pub payload_bytes: usize,
     pub headers: Option<Cow<'a, str>>,
     /// Whether the payload is still encrypted, because its encryption key is not configured.
@@ -29,7 +29,7 @@ pub(super) struct Content<'a> {
     pub is_redacted: bool,
 }
 
-/// The content of a message as it is stored.
+/// A message's payload and headers as they are stored, before decryption and redaction.
 pub(super) struct StoredContent<'a> {
     /// The queue whose redaction options apply, or `None` to redact nothing.
     pub queue: Option<&'a Queue>,
@@ -39,8 +39,8 @@ pub(super) struct StoredContent<'a> {
 }
 
 impl Content<'_> {
-    /// Returns the columns `payload` and `payload_text`. If the payload was cut, the column `payload` is NULL, because
-    /// a cut JSON text is invalid, or has a wrong value (`12` instead of `123`).
+    /// Returns the values of a message's result columns `payload` and `payload_text`. The jsonb column is NULL for a
+    /// truncated payload, because truncated JSON is invalid, or has a wrong value (`12` instead of `123`).
     fn payload_columns(&self, payloads: &mut Payloads) -> [Value<'_>; 2] {
         let [payload, payload_text] = payloads.columns(&self.payload);
         let is_cut = self.payload.len() < self.payload_bytes;
@@ -48,7 +48,7 @@ impl Content<'_> {
     }
 }
 
-/// Decrypts messages, and optionally redacts them and cuts long payloads.
+/// Decrypts messages, and optionally redacts them and truncates long payloads.
 pub(super) struct ContentReader {
     opener: Opener,
     redact: bool,
@@ -56,7 +56,7 @@ pub(super) struct ContentReader {
 }
 
 impl ContentReader {
-    /// Creates a reader from the SQL arguments `redacted` and `payload_chars`.
+    /// Creates a reader that redacts payloads if `redacted` is true, and truncates them to `payload_chars` characters.
     pub fn new(redacted: Option<bool>, payload_chars: Option<i32>) -> Result<ContentReader> {
         let max_chars = match payload_chars {
             None => usize::MAX,
@@ -206,7 +206,7 @@ pub fn messages(
     rows.done()
 }
 
-/// Parses the argument `after`, which is the `page_cursor` of a message.
+/// Parses the SQL argument `after`: the pagination token of the last message on the previous page.
 pub(super) fn place(text: Option<&str>) -> Result<Option<Place>> {
     let invalid = || error(ErrorKind::InvalidArgument, "after must be the page_cursor of a listed message");
     text.map(|text| Place::parse(text).ok_or_else(invalid)).transpose()

@@ -1,7 +1,7 @@
 //! The SQL functions of the extension. Each SQL function reads its arguments, calls the module `broker`, and writes the
 //! result.
 //!
-//! A Rust function has the same name as its SQL function, which is documented in `sql/functions/`.
+//! Each SQL function is implemented by a Rust function of the same name, and documented in `sql/functions/`.
 
 pub mod ack;
 pub mod arguments;

@@ -44,7 +44,7 @@ const LEASE_END_MARGIN: i64 = 250_000;
 struct EmptiedQueue {
     queue: Queue,
     lease_end: i64,
-    /// Number of messages that the call has delivered.
+    /// Number of messages that the previous call of `queen.next` has delivered.
     messages: i64,
 }
 
@@ -53,7 +53,7 @@ thread_local! {
     static EMPTIED_QUEUE: Cell<Option<EmptiedQueue>> = const { Cell::new(None) };
 }
 
-/// The arguments of a call, copied, because the first commit of the procedure may free the memory of its arguments.
+/// A copy of the arguments of `queen.next`, because the procedure's first commit may free the originals.
 struct Consumer {
     tenant: u128,
     queue: String,
@@ -61,7 +61,7 @@ struct Consumer {
     batch: i32,
     lease_seconds: Option<i32>,
     gather_ms: i32,
-    /// Whether the last pop has found or created the group.
+    /// Whether the consumer group existed after this consumer's last pop.
     has_group: Cell<bool>,
 }
 
@@ -114,13 +114,13 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             commits.commit();
             if !consumer.has_group.get() {
-                // Another transaction is creating or dropping the group. Pop again soon to create the group, because a
-                // new group may skip the messages that were pushed before it existed.
+                // Another transaction is creating or dropping the consumer group, so retry the pop soon. Subscribing
+                // the group late could make it skip the messages pushed in the meantime.
                 Waiter::new(&[], &consumer.group).sleep(waiters::UNREGISTERED_SLEEP_MS);
                 continue;
             }
             if may_have_messages {
-                // Another consumer has popped the messages first, perhaps in a transaction that is still open.
+                // Pause, because another consumer, which may not have committed yet, popped the new messages first.
                 Waiter::new(&[], &consumer.group).sleep(RETRY_PAUSE_MS);
             }
             let queues = std::slice::from_ref(&consumer.queue);
@@ -138,7 +138,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
 }
 
 /// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. A consumer acknowledges
-/// its previous batch only after waiting, so the wait must be shorter than any lease.
+/// its previous batch only after waiting for the next to fill, so that wait must be shorter than any lease.
 const GATHER_LIMIT_MS: i32 = 1000;
 
 /// The default of `gather_ms`.
@@ -159,8 +159,8 @@ fn gather_ms(value: Option<i32>, last_call: Option<&EmptiedQueue>) -> Result<i32
 }
 
 impl Consumer {
-    /// Delivers messages of any number of partitions. Returns the lease and the messages as a JSON array, or `None` if
-    /// there is no message.
+    /// Pops one batch of messages, which may come from several partitions. Returns the lease id and a JSON array of the
+    /// popped messages, or `None` if there is no message.
     fn take(&self, tables: &Tables) -> Result<Option<(Option<u128>, String)>> {
         let request = ClaimRequest::new(self.batch, self.lease_seconds, false, None);
         let any_number_of_partitions = 0;
@@ -191,8 +191,8 @@ impl Consumer {
         self.batch > 1 && self.gather_ms > 0
     }
 
-    /// Lets messages accumulate for the next pop, taking turns with the group's other consumers. The wait is a quarter
-    /// shorter than the argument `gather_ms`, because the first message has usually arrived already.
+    /// Waits for the next batch to fill, which only one consumer of a group does at a time. Waits for only three
+    /// quarters of `gather_ms`, because the batch's first message has usually arrived already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
         let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, end);
         if !has_backlog {

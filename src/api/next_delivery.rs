@@ -15,7 +15,7 @@ use queen_core::names;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// The queue, the group (or `None`) and the optional partition of a long poll.
+/// The names of the queue, the optional consumer group and the optional partition on which a long poll waits.
 type Watch<'a> = Vec<Option<Cow<'a, str>>>;
 
 arguments! {
@@ -50,7 +50,7 @@ pub fn due_json(call: &Call, args: DueJsonArguments<'_>) -> Result<Datum> {
                 Some(partition) => next_delivery::of_partition(&tables, queue, &partition, group)?,
                 None => None,
             },
-            // The queue does not exist. Tell the client to pop now, because a pop creates the queue and the group.
+            // If the queue does not exist, tell the sidecar to pop now, because a pop creates the queue and the group.
             (None, None) => names::check_queue(queue_name).is_ok().then(clock::now),
             (None, Some(_)) => None,
         };

@@ -38,8 +38,8 @@ impl Payloads {
         Payloads { jsonb: jsonb_payload.unwrap_or(true), bytes_left: usize::MAX }
     }
 
-    /// Returns the columns `payload` and `payload_text`. Both columns are NULL if this payload would take the total
-    /// size above `max_payload_bytes`.
+    /// Returns the values of a message's result columns `payload` and `payload_text`, or two NULLs if this payload
+    /// would take the total size of the returned payloads above `max_payload_bytes`.
     pub fn columns<'t>(&mut self, text: &'t str) -> [Value<'t>; 2] {
         let Some(bytes_left) = self.bytes_left.checked_sub(text.len()) else { return [Value::Null; 2] };
         self.bytes_left = bytes_left;

@@ -160,7 +160,7 @@ fn search<'a>(
     )
 }
 
-/// Returns the start position for a consumer group that this pop creates.
+/// Returns where in the queue a new consumer group starts: at the oldest message, at the end, or at a given time.
 pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     if let Some(from) = from {
         if from.trim().eq_ignore_ascii_case("now") {
@@ -174,7 +174,7 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     };
     match mode.trim().to_ascii_lowercase().as_str() {
         "all" => Ok(Start::All),
-        // Accept four spellings of the mode `new`, for compatibility with clients of the broker Queen MQ.
+        // Accept four spellings of the subscription mode `new`, for compatibility with clients of the broker Queen MQ.
         "new" | "new-only" | "new_only" | "newonly" => Ok(Start::New),
         _ => {
             let mode = names::cut(mode, 64);

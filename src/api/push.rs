@@ -18,8 +18,8 @@ use queen_core::{id, names, payload};
 use std::cell::Cell;
 use std::fmt::Write;
 
-/// Returns a row of the SQL type `queen.push_result`. `place` is the partition's id and the message's offset, or `None`
-/// if the message is not stored yet.
+/// Returns a row of the SQL type `queen.push_result`. The argument `place` is the partition's id and the message's
+/// offset, or `None` if the message is not stored yet.
 fn columns<'a>(
     position: usize,
     message_id: u128,
@@ -89,8 +89,8 @@ fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
     Ok(Some(until))
 }
 
-/// Sends a NOTICE if the library is not preloaded, because no background worker then delivers scheduled messages. Each
-/// session is told only once that the workers are missing.
+/// Sends a NOTICE, once per session, if queen is not in `shared_preload_libraries`, because no background worker then
+/// delivers scheduled messages.
 fn report_missing_workers() {
     thread_local! {
         static IS_REPORTED: Cell<bool> = const { Cell::new(false) };

@@ -67,8 +67,8 @@ pub fn drop_queue(call: &Call, args: DropQueueArguments<'_>) -> Result<Datum> {
     Ok(call.value(Value::Bool(drop_queue_by_name(&Tables::default(), settings::tenant()?, args.queue)?)))
 }
 
-/// Returns the session's tenant, whose rows the SQL views of queen show. The views call this function instead of
-/// reading `queen.tenant`, so that they fail if the session had no right to choose that tenant.
+/// Returns the session's tenant, whose rows the SQL views of queen show. Queen's views call this function instead of
+/// reading the setting `queen.tenant`, so that they fail if the session had no right to set it.
 pub fn current_tenant(call: &Call, _: NoArguments) -> Result<Datum> {
     Ok(call.value(Value::Uuid(settings::tenant()?)))
 }

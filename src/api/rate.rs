@@ -36,9 +36,9 @@ pub fn rate(call: &Call, args: RateArguments<'_>) -> Result<Datum> {
     rows.done()
 }
 
-/// Returns the start of each time bucket, and the end of the last one. The buckets are counted from midnight on the day
-/// of `since`, so that buckets of one hour begin at full hours. The first of the returned time buckets contains the
-/// time `since`.
+/// Returns the start of each time bucket, and the end of the last one. Time buckets are aligned to midnight of the day
+/// on which the requested range starts, so that buckets of one hour begin at full hours. The first time bucket contains
+/// the start of the requested range (`since`).
 fn bucket_times(since: i64, bucket: Interval, until: i64) -> Result<Vec<i64>> {
     let invalid = |message: &str| Err(error(ErrorKind::InvalidArgument, message));
     if [since, until].iter().any(|time| [i64::MIN, i64::MAX].contains(time)) {

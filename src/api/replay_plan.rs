@@ -1,4 +1,4 @@
-//! SQL functions that approve, run and change replay plans.
+//! SQL functions that approve, run and change replay plans: lists of dead letters to push again at a limited rate.
 
 use crate::api::arguments;
 use crate::broker::replay_plan::{run_due_plan, take_step};

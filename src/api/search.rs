@@ -19,7 +19,7 @@ use queen_core::seen_transactions::SeenTransactions;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-/// Returns the columns `partition_ids` and `offsets`.
+/// Splits pairs of partition id and message offset into the two array columns of a search result.
 fn address_columns(addresses: &[(u128, i64)]) -> [Value<'static>; 2] {
     let (ids, offsets): (Vec<u128>, Vec<i64>) = addresses.iter().copied().unzip();
     [Value::uuids(&ids), Value::int8s(&offsets)]
@@ -55,7 +55,7 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         from: args.from.map_or(i64::MIN, |time| time.0),
         to: args.to.map_or(i64::MAX, |time| time.0),
         after: place(args.after)?,
-        // Filter by status later, because the closure below must see every message to stop a long search in time.
+        // Read messages of every status, because the search checks its time limit only when it gets a message.
         status: None,
         max_rows: if max_rows == 0 { 0 } else { usize::MAX },
         skip: 0,

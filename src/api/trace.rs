@@ -54,7 +54,7 @@ pub fn record_trace(call: &Call, args: RecordTraceArguments<'_>) -> Result<Datum
     Ok(call.value(Value::Uuid(trace.id)))
 }
 
-/// Checks the names by which a consumer's note on a message can be found later, and removes duplicates.
+/// Validates the names under which a trace (a consumer's note on a message) can be looked up, and removes duplicates.
 fn distinct_names(names: Vec<Option<&str>>) -> Result<Vec<String>> {
     let mut distinct: Vec<String> = Vec::new();
     for name in names {

@@ -72,9 +72,9 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 
-/// Sleeps until the group may find a message in at least one of the queues, or until `end`. Returns the queues that may
-/// have a message. To save a lookup, the caller can pass the queues' keys in `known_qids`, even if they may be
-/// outdated.
+/// Sleeps until the consumer group may find a message in at least one of the queues, at most until the time `end`.
+/// Returns the queues that may have a message. To save a lookup, the caller can pass the queues' numeric ids in
+/// `known_qids`, even if the ids may be outdated.
 pub(super) fn until_ready(
     commits: &Commits,
     tenant: u128,
@@ -85,7 +85,7 @@ pub(super) fn until_ready(
 ) -> Result<Vec<WatchedQueue>> {
     // Without background workers, sessions that wait in `queen.wait` append due scheduled messages to their queues.
     let mut next_timer = if schedule::has_launcher() && settings::background_worker() { i64::MAX } else { i64::MIN };
-    // The keys of the queues whose changes wake this backend.
+    // The numeric ids of the queues whose changes wake this backend.
     let mut registered = known_qids.to_vec();
     let mut waiter = Waiter::new(&registered, group);
     let mut woken_by_commit = false;
@@ -101,7 +101,7 @@ pub(super) fn until_ready(
         let with_messages = existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now));
         let mut ready: Vec<_> = with_messages.map(|queue| WatchedQueue { needs_pop_now, ..queue.clone() }).collect();
         // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. If the
-        // consumer kept waiting, its group would subscribe only after the next push, and skip the pushed message.
+        // consumer of a dropped group kept waiting, it would subscribe only after the next push, and miss that message.
         for before in last_check.iter().filter(|before| before.has_group) {
             let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
             if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {
@@ -115,8 +115,8 @@ pub(super) fn until_ready(
             return Ok(ready);
         }
         last_check.clone_from(&existing);
-        // If a queue was created since the last check, new messages in it do not wake this backend yet, so create a
-        // new `Waiter`.
+        // If one of the awaited queues has just been created, register a new `Waiter`, so that pushes to that queue
+        // also wake this backend.
         let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
         if qids != registered {
             // Drop the old `Waiter` first, because a backend can have only one.
@@ -158,7 +158,7 @@ pub(super) struct WatchedQueue {
     /// next [`MAX_SLEEP_MS`].
     at: Option<i64>,
     has_group: bool,
-    /// Whether to pop without waiting for a full batch: the queue has a backlog, or the group must subscribe again.
+    /// Whether to pop without waiting for a full batch, because the queue has a backlog or the group was dropped.
     pub needs_pop_now: bool,
 }
 

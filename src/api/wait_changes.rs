@@ -57,8 +57,8 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
     Ok(respond(call, &position, queues.as_deref()))
 }
 
-/// Returns the changed queues, and the position at which the client continues to read the change log. If `queues` is
-/// `None`, any queue may have changed.
+/// Returns the changed queues, and the position in the log of queue changes at which the client's next call continues.
+/// If `queues` is `None`, any queue may have changed.
 fn respond(call: &Call, position: &Position, queues: Option<&str>) -> Datum {
     let changes = match queues {
         Some(queues) => format!("\"queues\":[{queues}]"),
@@ -67,7 +67,7 @@ fn respond(call: &Call, position: &Position, queues: Option<&str>) -> Datum {
     call.row(&[Value::Text(&format!("{{\"position\":\"{}\",{changes}}}", position.text()))])
 }
 
-/// Returns the tenants and names of the queues with these keys, as elements of a JSON array. Returns `None` if one of
+/// Returns the tenants and names of the queues with these ids, as elements of a JSON array. Returns `None` if one of
 /// the queues was dropped, because clients that wait for a dropped queue must pop again to create it.
 fn queues_as_json(qids: &[i64]) -> Option<String> {
     let tables = Tables::default();
