@@ -29,9 +29,9 @@ struct LeaseAcks<'a> {
 /// Applies the acknowledgments of several requests, each for one consumer group, and returns each request's results. If
 /// a request fails, calls `name_request` to add the request's index to the error.
 ///
-/// To prevent deadlocks, first locks the groups' cursors in partitions that are consumed in order, and then the
-/// acknowledged messages in those consumed in parallel. Cursors and messages are each locked in order of group name and
-/// of the partition's numeric id.
+/// To prevent deadlocks, first locks the consumer groups' cursors in ordered partitions, and then the acknowledged
+/// messages in parallel partitions. Consumer group cursors and acknowledged messages are each locked in order of group
+/// name, then of numeric partition id.
 pub fn settle_all(
     tables: &Tables,
     tenant: u128,
@@ -70,7 +70,7 @@ pub fn settle_all(
     }
     for (reached, mut parts) in cursors {
         // If a partition is consumed in parallel, all transactions lock its messages in the order of their lease ids.
-        // If an acknowledgment has no lease id, its message can belong to any lease, so lock all messages in one step.
+        // If an acknowledgment names no lease, it can refer to any, so lock all acknowledged messages at once.
         let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
         if by_lease {
             parts.sort_by_key(|part| part.lease);
@@ -79,7 +79,7 @@ pub fn settle_all(
             lock_messages(tables, &reached, step).map_err(|e| name_request(step[0].request, e))?;
             for (n, LeaseAcks { request, lease, acks, positions }) in step.iter().enumerate() {
                 let settled = match &reached {
-                    // Read the cursor again, because the earlier acknowledgments may have changed it.
+                    // Reread the consumer group's cursor, because earlier acknowledgments may have moved it.
                     Reached::Held(held) if n > 0 => {
                         settle::acks(tables, tenant, held.partition.id, &held.group.name, *lease, acks)
                     }
@@ -94,8 +94,8 @@ pub fn settle_all(
     Ok(results)
 }
 
-/// Locks the messages that `parts` acknowledges, if their partition is consumed in parallel. Does nothing if `parts`
-/// has only one element, because [`settle::acks_of_reached`] then locks the messages in the right order.
+/// Locks the acknowledged messages if their partition is consumed in parallel. Does nothing if all acknowledgments
+/// share one request and lease, because [`settle::acks_of_reached`] then locks their messages in the right order.
 fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
     let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
     let (partition, _, group) = &**found;
@@ -114,7 +114,7 @@ fn ack_of(item: &AckItem) -> Ack<'_> {
     }
 }
 
-/// Returns an acknowledgment's partition (numeric key and UUID) and lease id, or an error text if the acknowledgment is
+/// Returns an acknowledgment's partition (numeric id and UUID) and lease id, or an error text if the acknowledgment is
 /// invalid.
 fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(i64, u128, Option<u128>), &'static str> {
     let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;

@@ -30,8 +30,8 @@ thread_local! {
     static FIRST_OFFSETS: RefCell<HashMap<i64, i64>> = RefCell::default();
 }
 
-/// Returns the offset of the first message that this transaction has appended to the partition. On the first call for a
-/// partition, remembers `offset` and returns `None`.
+/// Returns the offset of the first message that this transaction has appended to the partition. On the transaction's
+/// first append to a partition, records `offset` as its first offset there, and returns `None`.
 fn first_offset(pid: i64, offset: i64) -> Option<i64> {
     FIRST_OFFSETS.with_borrow_mut(|first| match first.entry(pid) {
         Entry::Occupied(first) => Some(*first.get()),
@@ -42,7 +42,7 @@ fn first_offset(pid: i64, offset: i64) -> Option<i64> {
     })
 }
 
-/// Clears [`FIRST_OFFSETS`] when the transaction ends or rolls back to a savepoint.
+/// Forgets which offsets this transaction has appended, when it ends or rolls back to a savepoint.
 pub fn forget_first_offsets() {
     FIRST_OFFSETS.with_borrow_mut(|first| {
         if !first.is_empty() {
@@ -51,7 +51,7 @@ pub fn forget_first_offsets() {
     });
 }
 
-/// Maximum number of uncompressed bytes of messages in one table row (a segment). Larger appends write several rows.
+/// Maximum uncompressed size in bytes of a segment, a table row of consecutive messages.
 pub const SEGMENT_BYTES: usize = 32 << 20;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -92,8 +92,8 @@ pub fn append(tables: &Tables, pushes: &[Push<'_>], phase: TransactionPhase) -> 
 /// A queue to which a call of [`append`] adds messages.
 struct Target<'o> {
     queue: Rc<Queue>,
-    /// The counter of queue changes ([`queue_generation`]) just before the queue's options were read. If the counter
-    /// has changed since, the options in `queue` may be outdated.
+    /// The value of [`queue_generation`], which counts changes to queues, just before this queue's options were read.
+    /// If [`queue_generation`] now returns a different value, the options in the field `queue` may be outdated.
     generation: u64,
     /// The target partitions, sorted by name, each with the indexes of its messages in `pushes`.
     partitions: Vec<(&'o [usize], Rc<Partition>)>,
@@ -107,9 +107,9 @@ enum OtherQueues {
 }
 
 impl<'o> Target<'o> {
-    /// Finds or creates a queue and the partitions that its pushes name. `order` contains the indexes in `pushes` of
-    /// this queue's messages. If the append also writes to other queues, protects this queue from being dropped.
-    /// Recreating a dropped queue could deadlock once [`append`] has locked partitions of other queues.
+    /// Finds or creates the queue and the partitions to which messages are pushed. The argument `order` lists this
+    /// queue's messages, as indexes in `pushes`. If the append also writes to other queues, protects this queue from
+    /// being dropped. Recreating a dropped queue could deadlock once [`append`] has locked partitions of other queues.
     fn find(tables: &Tables, pushes: &[Push<'_>], order: &'o [usize], others: OtherQueues) -> Result<Target<'o>> {
         for _ in 0..ATTEMPTS {
             let first = &pushes[order[0]];
@@ -141,8 +141,8 @@ impl<'o> Target<'o> {
     }
 }
 
-/// Appends messages to the partitions of one queue. Appends nothing and returns `false` if the queue or its first
-/// partition was dropped after [`Target::find`].
+/// Appends messages to the partitions of one queue. Appends nothing and returns `false` if the queue, or the first
+/// partition to write to, was dropped after [`Target::find`] looked it up.
 fn append_to_queue(
     tables: &Tables,
     pushes: &[Push<'_>],
@@ -159,8 +159,8 @@ fn append_to_queue(
         let mut held = partition::try_lock_for_append(tables, &partition);
         let is_only_partition = of_partition.len() == pushes.len();
         if held == Lock::Busy {
-            // Another session has locked this partition. If this transaction is committing and needs no other
-            // partition, try to hand its messages to the lock's next holder, which stores them with its own.
+            // Another session has locked this partition. If this transaction is committing and pushes to only one
+            // partition, ask the session that locks that partition next to store this transaction's messages, too.
             held = if is_only_partition && phase == TransactionPhase::Committing && sealer.is_none() {
                 match share_append(tables, &partition, pushes, results) {
                     SharedAppend::Stored => return Ok(true),
@@ -203,8 +203,8 @@ fn append_to_queue(
             appended.push((partition, written));
         }
     }
-    // Point each group's pops to the new messages. Read the list of groups only after writing all messages, so that a
-    // concurrently created group is either on the list or finds the messages itself.
+    // Write delivery hints, which tell each consumer group which partitions have new messages. List the consumer groups
+    // only after writing all messages, so that a group created meanwhile is either listed or finds the messages itself.
     if !appended.is_empty() {
         for group in subscription::for_hints(tables, queue.qid).iter().filter(|g| g.registered) {
             for (partition, written) in &appended {
@@ -223,12 +223,12 @@ fn wait_for_partition(tables: &Tables, partition: &Partition) -> Lock {
 enum SharedAppend {
     /// The session that held the partition's lock has stored this session's messages with its own, and committed.
     Stored,
-    /// This session must store its messages itself. The [`Lock`] says whether this session has locked the partition.
+    /// This session must store its own messages. The [`Lock`] says whether this session has locked the partition.
     NotStored(Lock),
 }
 
-/// Offers this session's messages to the session that locks the partition next, to store with its own (see
-/// [`append_offers`]). Fills `results` if another session stores the messages, and otherwise locks the partition.
+/// Asks the session that locks the partition next to store this session's messages, too (see [`append_offers`]). If
+/// another session stores this session's messages, fills `results`; otherwise locks the partition.
 fn share_append(
     tables: &Tables,
     partition: &Partition,
@@ -292,7 +292,7 @@ impl Writer<'_> {
         Ok((end > before.offset).then_some(Appended { before, end, created_at }))
     }
 
-    /// Finds the pushes whose messages are already stored, sets their results, and returns the other pushes.
+    /// Finds the pushes that duplicate a stored message, marks them in `results`, and returns the other pushes.
     fn deduplicate(
         &self,
         of_partition: &[usize],
@@ -380,11 +380,11 @@ impl Writer<'_> {
                 by_broker: push.by_broker,
             });
         }
-        // This transaction may also store the messages of sessions that wait for the partition. A session cannot cancel
-        // its push after handing over its messages, so accept them only if no other partition must be locked.
+        // Also store the messages of sessions that wait for this partition's lock, but only if this transaction needs
+        // no other partition, because those sessions cannot cancel a push once they have handed it over.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Lock the tables before accepting other sessions' messages, so they can still cancel if a lock blocks.
+            // Lock queen's tables first, because sessions cannot cancel their pushes once this one has taken them over.
             tables.lock_for_append();
             append_offers::take(partition.pid)
         } else {

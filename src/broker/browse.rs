@@ -29,7 +29,7 @@ pub struct StoredMessage<'a> {
 impl StoredMessage<'_> {
     /// Returns the pagination token with which a client lists the messages after this one.
     pub fn page_cursor(&self) -> String {
-        // Pad the numbers with zeros, so that pagination tokens sort in the same order as their messages.
+        // Pad the token's numbers with zeros, so that pagination tokens sort in the same order as their messages.
         format!("{:016x}-{:016x}-{:016x}", self.segment.created_at, self.partition.pid, self.offset)
     }
 }
@@ -55,7 +55,7 @@ impl Source<'_> {
     }
 }
 
-/// The key by which [`newest_first`] sorts messages: time, partition and offset.
+/// The key by which [`newest_first`] sorts messages: creation time, partition id and offset.
 #[derive(Clone, Copy)]
 pub struct Place {
     pub created_at: i64,
@@ -64,7 +64,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Parses a text that [`StoredMessage::page_cursor`] has returned.
+    /// Parses a pagination token that [`StoredMessage::page_cursor`] has returned.
     pub fn parse(text: &str) -> Option<Place> {
         let mut numbers = text.split('-').map(|number| i64::from_str_radix(number, 16).ok());
         let place = Place { created_at: numbers.next()??, pid: numbers.next()??, offset: numbers.next()?? };
@@ -79,9 +79,9 @@ pub struct MessageFilter<'a> {
     pub partition_ids: Option<HashSet<u128>>,
     /// Selects only messages stored at or after this time.
     pub from: i64,
-    /// Selects only messages stored before this time. If `to` is `i64::MAX`, the time range has no end.
+    /// Selects only messages stored before this time. The value `i64::MAX` means that there is no upper time limit.
     pub to: i64,
-    /// Selects only messages that are listed after the message with this sort key.
+    /// Selects only messages that follow this one, the last message of the previous page of results.
     pub after: Option<Place>,
     pub status: Option<MessageStatus>,
     pub skip: usize,
@@ -97,8 +97,8 @@ pub fn newest_first(
     mut visit: impl FnMut(&StoredMessage<'_>) -> ControlFlow<()>,
 ) -> Result<()> {
     let mut readers = readers(tables, tenant, filter)?;
-    // A heap of the partitions that still have messages to list. The partition with the newest unlisted message is at
-    // the top of the heap.
+    // A heap of the partitions that still have messages to list. The heap's top is the partition with the newest
+    // message that has not been listed yet.
     let mut next: BinaryHeap<(i64, i64, usize)> =
         readers.iter().enumerate().map(|(n, reader)| (reader.segment.created_at, reader.partition.pid, n)).collect();
     let (mut skipped, mut visited) = (0, 0);
@@ -119,7 +119,7 @@ pub fn newest_first(
             Some(status) => offsets.retain(|&offset| progress.status_by_offset(offset) == status),
             None => {}
         }
-        // If the partition has dead letters, read each message, because its offset alone does not show its status.
+        // To filter by status in a partition with dead letters, decode each message, because its offset is not enough.
         let must_read =
             progress.has_dead_letters && filter.status.is_some_and(|status| status != MessageStatus::DeadLetter);
         if !must_read {
@@ -128,7 +128,7 @@ pub fn newest_first(
             skipped += skip;
             offsets.truncate(filter.max_rows - visited);
         }
-        // Skip these messages if retention has deleted them in the meantime.
+        // Skip the segment if retention has deleted it since this listing found it.
         if !offsets.is_empty()
             && let Some(segment) = segment::holding(tables, reader.partition.pid, reader.segment.base)
         {
@@ -167,9 +167,9 @@ struct BackwardReader<'t> {
     queue: Rc<Queue>,
     groups: Rc<[Subscription]>,
     partition: Partition,
-    /// The progress of consumer groups in the partition, or `None` until the first of its messages is read.
+    /// How far each consumer group has processed the partition, or `None` until this reader first needs to know.
     progress: Option<PartitionProgress<'t>>,
-    /// Offsets of all dead letters of the partition, or `None` until they are read.
+    /// Offsets of all dead letters of the partition, or `None` until this reader first needs them.
     dead_letters: Option<HashSet<i64>>,
     from: i64,
     segment: segment::Head,
@@ -221,10 +221,10 @@ fn readers<'t>(tables: &'t Tables, tenant: u128, filter: &MessageFilter<'_>) -> 
     Ok(readers)
 }
 
-/// Returns a partition's newest row of messages in the time range of the filter.
+/// Returns a partition's newest segment (table row of messages) in the time range that `filter` selects.
 fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'_>) -> Option<segment::Head> {
-    // The previous page of results may have ended amid the messages of one row, so include that row's time in the
-    // range.
+    // The previous page of results may have ended in the middle of a segment, so include that segment's creation time
+    // in the time range to list.
     let to =
         filter.after.map_or(i64::MAX, |after| after.created_at.saturating_add(i64::from(partition.pid <= after.pid)));
     let to = filter.to.min(to);
@@ -243,8 +243,8 @@ fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'
 }
 
 impl BackwardReader<'_> {
-    /// Moves the reader to the partition's previous row of messages. Returns `false` if no earlier row is in the time
-    /// range of the filter.
+    /// Moves the reader to the partition's next older segment. Returns `false` if the partition has no older segment in
+    /// the requested time range.
     fn go_back(&mut self, tables: &Tables) -> bool {
         match segment::at_or_before(tables, self.partition.pid, self.segment.base - 1) {
             Some(segment) if segment.created_at >= self.from => {

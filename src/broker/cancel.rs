@@ -14,8 +14,8 @@ use crate::tables::{cursor, dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
 
-/// Maximum time by which [`cancel`] expects a scheduled message to be overdue, in microseconds. A scheduled message can
-/// be overdue because its encryption key is missing, for example.
+/// How long past its delivery time [`cancel`] can still find a scheduled message, in microseconds. A scheduled message
+/// can be overdue because its encryption key is missing, for example.
 const MAX_POSTPONED: i64 = 365 * 86_400_000_000;
 
 /// The outcome of [`cancel`].
@@ -27,7 +27,7 @@ pub enum CancelResult {
     Running,
     /// A transaction that is still open has popped the message, so [`cancel`] has changed nothing.
     InOpenTransaction,
-    /// The group has already finished with the message.
+    /// The consumer group has already completed the message, or the message has failed for the last time.
     Done,
     Unknown,
 }
@@ -43,8 +43,8 @@ impl CancelResult {
     }
 }
 
-/// Cancels a message for a consumer group, even if a consumer is processing it. If the message is still scheduled,
-/// deletes its timer.
+/// Cancels a message for a consumer group, even if a consumer is processing it. If the message is scheduled and not yet
+/// in its queue, deletes it.
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order.
@@ -118,14 +118,14 @@ fn settle(
             .with_hint("Set the queue's option parallel to \"all\", if its messages need no order."));
     }
     if settle_unreceived(tables, queue, partition, group, offset)? {
-        // Wake waiting consumers, because the messages before the cancelled one are unavailable until this transaction
-        // commits.
+        // Wake waiting consumers at commit, because until then the cancellation keeps them from popping the partition's
+        // earlier messages.
         transaction::wake_consumers(queue.qid);
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // The group's progress is unknown while a transaction that began consuming the partition in order, before the
-        // option `parallel` was set, still locks the group's cursor.
+        // The consumer group's progress cannot be read while its cursor is locked by a transaction that began to
+        // consume the partition before the queue's option `parallel` was set.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
             return Ok(CancelResult::InOpenTransaction);
         };
@@ -136,7 +136,7 @@ fn settle(
         }
         let is_leased = delivery.is_leased(clock::now());
         if settle::parallel::complete_one(tables, delivery, offset) {
-            // A consumer may be waiting because the group had reached its concurrency limit.
+            // Wake waiting consumers, because cancelling the message may bring their group below its concurrency limit.
             transaction::wake_consumers(queue.qid);
             return Ok(if is_leased { CancelResult::Running } else { CancelResult::Cancelled });
         }

@@ -28,16 +28,16 @@ const MAX_COUNTED_PARTITIONS: usize = 1000;
 
 /// The outcome of a pop's attempt to read a partition.
 enum Handled {
-    /// The pop has leased the partition, or has postponed the next attempt to read it. One hint is enough to lead later
-    /// pops back to the partition, so this pop deletes any others.
+    /// The pop has leased the partition, or has postponed the partition's next delivery. One delivery hint is enough to
+    /// make later pops check the partition, so this pop deletes the partition's other due hints.
     HasHint,
-    /// The pop has delivered messages without leasing the whole partition. The pop keeps any other hints that lead pops
-    /// to this partition, because they may be for later messages.
+    /// The pop has delivered messages without leasing the whole partition. The pop keeps the partition's other delivery
+    /// hints, because they may announce later messages.
     Delivered,
 }
 
 /// Subscribes a consumer group to a queue, beginning with the oldest message. The argument `group` is the queue's
-/// numeric key, a space, and the group's name. Does nothing if the queue does not exist, or if another transaction is
+/// numeric id, a space, and the group's name. Does nothing if the queue does not exist, or if another transaction is
 /// subscribing the group.
 pub fn subscribe(group: &str) {
     let tables = Tables::default();
@@ -50,8 +50,8 @@ pub fn subscribe(group: &str) {
     }
 }
 
-/// Logs a warning if `e` reports that stored messages are damaged or in an unsupported format, so that the pop can
-/// continue with other partitions. Returns any other error to the caller.
+/// Logs a warning and lets the pop continue with other partitions if `e` reports damaged messages or an unsupported
+/// storage format. Returns the error `e` unchanged if it is not about unreadable messages.
 fn skip_damaged(queue: &Queue, partition: &Partition, e: Error) -> Result<()> {
     if !matches!(e.kind, ErrorKind::CorruptSegment | ErrorKind::UnsupportedSegment) {
         return Err(e);
@@ -130,12 +130,12 @@ impl Search<'_> {
     }
 
     /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet,
-    /// returns what the client has asked for.
+    /// returns whether the client has asked for only the newest messages.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
 
-    /// Returns whether the pop has found or created its group.
+    /// Returns whether the pop has found or created its consumer group.
     pub fn has_group(&self) -> bool {
         self.conflating.is_some()
     }
@@ -161,8 +161,8 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The concurrency limit applies only to partitions that several consumers can process at once. A group that
-        // gets only each partition's newest message has one consumer per partition at a time.
+        // The concurrency limit applies only to partitions consumed in parallel, and a group that gets only each
+        // partition's newest message (`conflation`) never consumes a partition in parallel.
         if limit == 0 || group.conflation {
             return pop(self);
         }
@@ -239,10 +239,10 @@ impl Search<'_> {
         })
     }
 
-    /// Creates the group if the client has named a partition that does not exist yet. A group that starts only at a
-    /// later pop would miss the messages pushed until then.
+    /// Creates the consumer group for a pop that names a partition that does not exist yet. If only a later pop created
+    /// the consumer group, the group would miss the messages pushed between the two pops.
     fn subscribe_before_creation(&self, queue: &Queue) {
-        // Only a group that skips existing messages must be created now, because its start depends on the pop's time.
+        // Only a group that skips all messages older than itself must be created by its first pop.
         if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
             return;
         }
@@ -253,9 +253,9 @@ impl Search<'_> {
         }
     }
 
-    /// Pops from any partition of a queue. Creates the queue and the group if they do not exist. If another transaction
-    /// is creating the queue or the group, returns no messages instead of waiting for a possibly long time. A
-    /// transaction that creates a queue or group wakes waiting pops when it commits.
+    /// Pops from whichever partitions of a queue have messages for the consumer group. Creates the queue and the group
+    /// if they do not exist. If another transaction is creating the queue or the group, returns no messages to avoid a
+    /// long wait. A transaction that creates a queue or group wakes waiting pops when it commits.
     pub fn any(&mut self, tenant: u128, queue_name: &str, interface: Interface) -> Result<()> {
         let queue = match queue::find(self.tables, tenant, queue_name)? {
             Some(queue) => queue,
@@ -292,8 +292,8 @@ impl Search<'_> {
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
             hints += 1;
-            // Skip partitions in which the group has reached its concurrency limit. Leaving the concurrency check to
-            // [`claim`] would cost a query for each partition.
+            // Skip partitions in which the consumer group has reached its concurrency limit, because [`claim`] would
+            // need one query per partition to detect that.
             if limit > 0 && hints > 1 {
                 let at_work = at_work.get_or_insert_with(|| delivery::at_work(tables, group.gid));
                 if at_work.free(limit, Some(hint.pid)) <= 0 {
@@ -309,7 +309,7 @@ impl Search<'_> {
                     }
                 }
                 None => match handled.get(&hint.pid) {
-                    // A hint already leads later pops to this partition, so delete this second one.
+                    // Delete this delivery hint, because another one already makes later pops check the same partition.
                     Some(Handled::HasHint) => delivery_hints::remove_followed(tables, hint),
                     Some(Handled::Delivered) => {}
                     None => {
@@ -323,8 +323,8 @@ impl Search<'_> {
         })
     }
 
-    /// Claims messages while another transaction is inserting or deleting the hint that leads pops to their partition.
-    /// Does nothing unless several consumers can process the partition at once. Returns whether it claimed messages.
+    /// Claims messages of a partition whose delivery hint another transaction is inserting or deleting. Does nothing
+    /// unless the partition is consumed in parallel. Returns whether any messages were claimed.
     fn claim_beside_other(&mut self, queue: &Queue, group: &Subscription, hint: &Hint) -> Result<bool> {
         if queue.options.parallel == Parallel::None {
             return Ok(false);
@@ -341,9 +341,9 @@ impl Search<'_> {
         }
     }
 
-    /// Claims messages of the partition that the hint `due` points to. Returns `None` if the pop has neither claimed
-    /// messages nor postponed reading the partition, and so may try it again. `skipped` counts the partitions that the
-    /// pop has passed over because they were leased (see [`delivery_hints::if_leased`]).
+    /// Claims messages of the partition that a delivery hint names. Returns `None` if the pop may try the partition
+    /// again, because it has neither claimed messages nor postponed the partition's delivery hint. The argument
+    /// `skipped` counts the leased partitions that the pop has passed over (see [`delivery_hints::if_leased`]).
     fn follow_hint(
         &mut self,
         queue: &Queue,
@@ -353,7 +353,7 @@ impl Search<'_> {
     ) -> Result<Option<Handled>> {
         let hint = &due.hint;
         let Some(partition) = partition::by_pid(self.tables, hint.pid) else {
-            // If another transaction is still creating the partition, keep the hint, so that later pops return to it.
+            // Keep the delivery hint of a partition whose creation is not committed yet, so that later pops check it.
             if !partition::is_known(self.tables, hint.pid) {
                 delivery_hints::remove_followed(self.tables, hint);
             }
@@ -366,8 +366,8 @@ impl Search<'_> {
                 Ok(None)
             }
             Ok(Claim::Empty(committed)) => {
-                // If the partition has uncommitted messages, keep the hint that leads pops here, because their producer
-                // may not have written another.
+                // Keep the partition's delivery hint if the partition has uncommitted messages, because their producer
+                // may not have written a hint of its own.
                 if !self.has_uncommitted_messages(&partition, committed) {
                     delivery_hints::remove_followed(self.tables, hint);
                 }
@@ -399,8 +399,8 @@ impl Search<'_> {
         }
     }
 
-    /// Checks the queue's partitions one by one, starting after the partition `after`, and claims their messages. Once
-    /// the pop has enough messages, leaves the remaining partitions to the next pop.
+    /// Claims messages from the queue's partitions one by one, beginning with the first partition id above `after`.
+    /// Once the pop has enough messages, leaves the remaining partitions to the next pop.
     fn sweep(&mut self, queue: &Queue, group: &Subscription, hint: &Hint, mut after: i64) -> Result<()> {
         if !delivery_hints::take_sweep(self.tables, hint) {
             return Ok(());
@@ -449,14 +449,14 @@ impl Search<'_> {
         }
     }
 
-    /// Returns whether a running transaction has appended messages after the offset `committed`. The caller has found
-    /// no committed messages after the offset `committed`.
+    /// Returns whether an open transaction has appended messages to a partition in which the consumer group has
+    /// finished all visible messages. The argument `committed` is the offset of the group's last finished message.
     fn has_uncommitted_messages(&self, partition: &Partition, committed: i64) -> bool {
         segment::tail(self.tables, partition.pid, Visibility::IncludingUncommitted).offset > committed
     }
 
-    /// Checks the queue's partitions one by one while another transaction is doing the same in [`Search::sweep`]. The
-    /// transaction that began checking first makes later pops return to the partitions that still have messages.
+    /// Claims messages from the queue's partitions one by one while another transaction runs [`Search::sweep`]. Leaves
+    /// it to the transaction in [`Search::sweep`] to write delivery hints for partitions that still have messages.
     fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
@@ -473,7 +473,7 @@ impl Search<'_> {
     }
 
     /// Returns the consumer group of this pop. If necessary, creates the group, and enables it to pop without naming a
-    /// partition. Returns `None` while another transaction is setting the group up.
+    /// partition. Returns `None` while another transaction is creating or changing the consumer group.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -514,11 +514,11 @@ impl Search<'_> {
         })
     }
 
-    /// Lets a background worker subscribe the group, and returns the group. Subscribing in the client's transaction
-    /// would keep messages from the group's other consumers until the client commits, which can take long.
+    /// Lets a background worker subscribe the group, and returns the group. If the client's transaction created the
+    /// group, the group's other consumers would get no messages until the client commits.
     ///
     /// Returns `None` if this transaction must subscribe the group itself, for example because no background worker is
-    /// available. Also returns `None` outside a `BEGIN` block, where the client commits too soon to need a worker.
+    /// available. Starts no worker and returns `None` outside a `BEGIN` block, because the pop then commits at once.
     fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
         if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
             return None;
@@ -528,8 +528,8 @@ impl Search<'_> {
     }
 
     /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the id
-    /// and last offset of each partition whose last message is dated in the future. Messages are dated in the future
-    /// after the clock was set back, so the group must skip them by offset instead of by time.
+    /// and last offset of each partition whose last message is dated in the future. After the system clock was set
+    /// back, existing messages can be dated in the future, so a new group must skip them by offset, not by time.
     fn skipped(&self, queue: &Queue, partitions: &[Partition]) -> Vec<(i64, i64)> {
         let (mut skipped, mut ahead) = (0, Vec::new());
         if self.start != Start::New {
@@ -546,7 +546,7 @@ impl Search<'_> {
             skipped += count(partition, &mut ahead);
         }
         let mut page = partitions.to_vec();
-        // If any message is dated in the future, the clock was set back, so check the remaining partitions, too.
+        // If a message is dated in the future, the system clock was set back, so search all partitions for others.
         while let Some(last) = page.last().filter(|_| page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty()) {
             page = partition::after(self.tables, queue.qid, last.pid, MAX_COUNTED_PARTITIONS);
             for partition in &page {
@@ -581,8 +581,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the error for a pop that asks for only each partition's newest message and also sets `auto_ack`. If the
-/// consumer of such a pop failed, it would lose the newest message after all older ones were skipped.
+/// Returns the error for a pop that asks for only each partition's newest message and also sets `auto_ack`. With both
+/// `conflation` and `auto_ack`, a consumer crash would lose the newest message after all older ones were skipped.
 fn conflation_and_auto_ack() -> Error {
     error(ErrorKind::InvalidArgument, "conflation cannot be combined with auto_ack")
 }

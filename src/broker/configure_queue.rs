@@ -19,8 +19,7 @@ pub fn configure(
     mode: Mode,
     interface: Interface,
 ) -> Result<QueueOptions> {
-    // Lock the queue's name before reading its options, because two calls at the same time could otherwise undo each
-    // other's changes.
+    // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
     let defaults = settings::queue_defaults(interface)?;
     let Some(queue) = queue::find(tables, tenant, name)? else {
@@ -46,7 +45,7 @@ pub fn configure(
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
-    // Once several consumers may process a partition at once, they need not wait for its current lease to end.
+    // When an ordered partition becomes parallel, consumers no longer have to wait for its current lease to end.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
         delivery_hints::sweep_for_shorter_delay(tables, queue.qid);

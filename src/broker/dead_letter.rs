@@ -1,4 +1,4 @@
-//! Creates dead letters, in the same transaction that moves the consumer group's cursor past the message.
+//! Creates the dead letter of a failed message, in the transaction that moves the consumer group past that message.
 //! [`queen_core::ack::settle`] and `claim/undeliverable.rs` decide when a message becomes a dead letter.
 //!
 //! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`,
@@ -94,7 +94,7 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
         error(ErrorKind::CorruptSegment, what)
     };
     let head = segment::at_or_before(tables, pid, offset).filter(|h| h.end >= offset).ok_or_else(gone)?;
-    // Search the cache first, because this backend has usually just delivered the message.
+    // Search the segment cache before the table, because this session has usually just delivered the failed message.
     let frame = match segment_cache::cached_message(pid, head.base, head.created_at, offset) {
         Some(frame) => frame,
         None => segment::holding(tables, pid, offset).ok_or_else(gone)?.frame(offset)?,
@@ -102,10 +102,10 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
     Ok(Found { frame, stored_at: head.created_at })
 }
 
-/// Creates the dead letter of a message for `group`. The caller has locked the group's cursor. Does nothing if the
-/// group already has a dead letter for this message. If the queue has the option `autoPauseCount`, also counts the
-/// failure, because too many failures pause the group. `found` is the message, if the caller has already read it.
-/// Returns `CorruptSegment` if the message was deleted or is damaged.
+/// Creates the dead letter of a message for a consumer group, unless it already exists. The caller has locked the
+/// group's cursor. Counts the dead letter towards the queue option `autoPauseCount`, which pauses a group after too
+/// many failures. A caller that has already read the message passes it as the argument `found`. Returns the error
+/// `CorruptSegment` if the message was deleted or is damaged.
 pub fn file(
     tables: &Tables,
     queue: &Queue,
@@ -132,8 +132,8 @@ pub fn file(
     let (error, reason) = (mask::error_text(&failure.text), mask::error_text(&failure.reason));
     let code = queen_core::classify::clean_code(&mask::mask(&code));
     let read = evidence.headers();
-    // The filter for secrets mistakes the digits of the header `traceparent` for a credential, so apply it only if the
-    // other headers are redacted, too.
+    // Mask secrets in the header `traceparent` only if the dead letter's other headers are redacted, because masking
+    // mistakes the digits of a trace id for a credential.
     let mask_header = |text: String| if evidence.redaction == NOT_REDACTED { text } else { mask::error_text(&text) };
     let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
     let transaction_id = frame.transaction_id_text();
@@ -173,8 +173,8 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // Do not copy a failed message to a dead letter queue if it is itself such a copy. Check that the broker has pushed
-    // the message, because any producer can use `COPY_PREFIX`, too.
+    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Any producer can
+    // start a transaction id with `COPY_PREFIX`, so the prefix alone does not prove that the broker pushed a message.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
@@ -229,8 +229,8 @@ fn seal(plain: &str) -> Option<String> {
 }
 
 impl Kept<'_> {
-    /// Returns an HMAC of the original payload. Returns `None` if no encryption key is configured. Also returns `None`
-    /// if the payload is stored as plain text, because readers can then hash it themselves.
+    /// Returns an HMAC of the original payload, or `None` if no encryption key is configured. A dead letter with a
+    /// plain-text payload gets no HMAC, because its readers can hash the payload themselves.
     ///
     /// With an unkeyed hash, a reader could recover a redacted payload by hashing guesses.
     fn keyed_hash(&self) -> Option<String> {
@@ -281,8 +281,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
         Some(plain) => redact(plain, allow),
         None => redact("", allow),
     };
-    // The copy in the dead letter queue has a header with the number of attempts to process the message. Count only
-    // reported failures as attempts, unless the message has reached `maxDeliveries`.
+    // The copy in the dead letter queue has a header with the number of attempts to process the message. A delivery
+    // whose lease expired counts as an attempt only if the message has reached the limit `maxDeliveries`.
     let attempts = match record.reason.as_str() {
         "max_deliveries" => record.attempts,
         _ => record.attempts.min(record.retry_count.saturating_add(1)),
@@ -315,8 +315,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates the queue that gets copies of the dead letters of `source`. If `secret` is true, the new queue is encrypted.
-/// If `source` encrypts its dead letters, the new queue inherits its options `deadLetterPayload` and `redactionAllow`.
+/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the source
+/// queue encrypts its dead letters, the new queue inherits the options `deadLetterPayload` and `redactionAllow`.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {

@@ -44,7 +44,7 @@ impl PayloadReader {
             return Ok(VisiblePayload { text, is_encrypted });
         }
         if !self.allowed_paths.contains_key(&record.queue) {
-            // Show the fields that the queue exempts from redaction now, not those it exempted when the message failed.
+            // Use the queue's current list of fields exempt from redaction, not the list from when the message failed.
             let queue = queue::find(&Tables::default(), record.tenant, &record.queue)?;
             let paths = queue.and_then(|queue| AllowedPaths::parse(&queue.options.redaction_allow).ok());
             self.allowed_paths.insert(record.queue.clone(), paths.unwrap_or_default());

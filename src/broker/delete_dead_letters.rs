@@ -27,7 +27,7 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Res
     Ok(deleted)
 }
 
-/// Deletes one dead letter. Returns the number of deleted dead letters, which is 0 if the dead letter does not exist.
+/// Deletes one dead letter and returns 1, or returns 0 if the dead letter does not exist.
 pub fn one(tenant: u128, dlq_id: u128) -> i64 {
     let Some(record) = dead_letter::find(tenant, dlq_id) else { return 0 };
     let deleted = dead_letter::delete_row(tenant, dlq_id);

@@ -1,19 +1,19 @@
 //! The only module that writes and deletes **delivery hints**: rows that tell a pop in which partition, and from when
 //! on, a consumer group may find messages.
 //!
-//! **Invariant:** if a partition has messages for a group that can pop from any partition (a **registered** group), a
-//! hint leads the group's pops there. When in doubt, write or keep a hint: an extra hint costs a pop one lookup, but a
-//! missing one hides messages from all pops that name no partition.
+//! **Invariant:** if a group can pop without naming a partition (a **registered** group), its hints cover every
+//! partition in which messages wait for it. When in doubt, write or keep a hint: an extra hint costs a pop one lookup,
+//! but a missing one hides messages from all pops that name no partition.
 //!
-//! - A push writes a hint only if the group had caught up in the partition, because otherwise one already leads there.
-//! - A hint brings pops back to a partition no later than when its lease, or the pause before a retry, ends.
-//! - If no lease or retry pause blocks a partition, a hint leads pops to its unread messages, even uncommitted ones.
-//! - A pop that leases messages usually keeps the hint that led it to them, and stores the hint's due time in the
-//!   group's cursor (`hint_at`). A transaction must lock a cursor before it postpones or deletes the hint stored there.
+//! - A push writes a hint only for groups that had caught up in the partition, because the others already have one.
+//! - A partition that a lease or retry pause blocks has a hint that is due by the end of that lease or pause.
+//! - A partition with unread messages, even uncommitted ones, has a hint if no lease or retry pause blocks it.
+//! - A pop that leases messages usually keeps the partition's hint, and refers to it in the group's cursor (`hint_at`).
+//!   A transaction must lock a group's cursor before it postpones or deletes the hint that the cursor refers to.
 //! - A **sweep hint** makes pops check the queue's partitions one by one, starting after a given partition.
 //!
-//! A push can race with the acknowledgment of the partition's last message. Pushes and acknowledgments write first and
-//! then read each other's rows, even uncommitted ones, so at least one of them points pops to the new message.
+//! When a push races with the acknowledgment of a partition's last message, each writes its change before it checks for
+//! the other's uncommitted change, so at least one of them sees that the new message needs a hint.
 
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -31,11 +31,11 @@ use crate::tables::subscription::{self, Subscription};
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
-/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. An old delivery hint slows pops
-/// down, because they scan all hints after it, including deleted ones that VACUUM cannot remove yet.
+/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. Pops scan the index from the
+/// oldest live hint on, so an old hint makes them read many deleted hints that VACUUM cannot remove yet.
 const MAX_HINT_AGE: i64 = 1_000_000;
-/// Maximum number of leased partitions that a pop merely skips. For each leased partition beyond this limit, the pop
-/// postpones the hint, so that pops do not return there until the lease ends.
+/// Maximum number of leased partitions that a pop skips without changing their delivery hints. After skipping
+/// `MAX_SKIPPED` partitions, a pop postpones the hint of each further leased partition to the end of its lease.
 pub const MAX_SKIPPED: usize = 8;
 
 /// Returns the earliest time at which messages that were stored at `created_at` can be delivered. In a queue without a
@@ -51,7 +51,7 @@ pub struct Appended {
     pub created_at: i64,
 }
 
-/// Points the group's pops to a partition that has new messages, unless a hint already leads them there.
+/// Writes a delivery hint for newly pushed messages, unless the consumer group already has one for the partition.
 pub fn add_for_append(
     tables: &Tables,
     queue: &Queue,
@@ -67,11 +67,10 @@ pub fn add_for_append(
     };
     let idle = of_parallel
         .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
-        // If the group has no cursor in this partition yet, only the first push after the group's start time must point
-        // its pops here. If the clock was set back, timestamps do not show which push was the first, so every push
-        // writes a hint.
+        // A group without a cursor in the partition needs a hint only from the first push after the start time of its
+        // subscription. If the clock was set back, timestamps do not show the order of pushes, so each writes a hint.
         .unwrap_or_else(|| before.written_at.is_none_or(|at| at < group.start_at) || created_at > clock::now());
-    // If retention has emptied the partition, point pops to it again, because a pop may have deleted its hint.
+    // If retention has emptied the partition, write a new hint, because a pop may have deleted the old one.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
     let idle = idle || (retains && segment::trimmed(tables, partition.pid) >= before.offset);
     if idle {
@@ -86,7 +85,7 @@ pub fn add_for_append(
     }
 }
 
-/// Points pops to the partition if it has messages after the group's cursor, even uncommitted ones. The caller has
+/// Writes a delivery hint if the partition has messages after the group's cursor, even uncommitted ones. The caller has
 /// checked that the partition is neither leased nor waiting for a retry.
 pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
     if has_rest(tables, cursor) {
@@ -94,7 +93,7 @@ pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
     }
 }
 
-/// Stores a group's cursor. If the lease or retry pause has changed, also updates when pops return to the partition.
+/// Stores a group's cursor, and updates the partition's delivery hint if the lease or retry pause has changed.
 pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &Subscription) {
     cursor::replace(tables, after);
     if group.registered && (before.lease != after.lease || before.not_before != after.not_before) {
@@ -102,16 +101,16 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
     }
 }
 
-/// Stores the group's cursor after a pop has claimed messages. Usually keeps `due`, the hint that led the pop to the
-/// partition, for the next pop. If it is the turn of other waiting partitions, gives the hint the current time, so that
-/// pops read them first.
+/// Stores the group's cursor after a pop has claimed messages. Usually keeps the partition's delivery hint for the next
+/// pop. Pops try the oldest hint first, so when other partitions should get a turn, this function moves the partition's
+/// hint to the current time.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
-    // This pop must not follow a hint that it writes itself, so date the new hint after all those that the pop reads,
-    // even if the clock was set back.
+    // Make the new hint due later than all hints that this pop reads, even if the clock was set back, so that the pop
+    // does not visit the same partition twice.
     let now = clock::now().max(due.visited_until + 1);
-    // Check that the delivery hint still exists, because another pop may have moved or deleted it before the cursor was
-    // locked.
+    // Check that the delivery hint still exists, because another pop may have moved or deleted it before this pop
+    // locked the group's cursor.
     let stays = (!due.others_wait || keeps_turn(tables, cursor, due))
         && now - hint.due_at < MAX_HINT_AGE
         && delivery_hint::find(tables, cursor.gid, hint.due_at, cursor.pid).is_some();
@@ -129,10 +128,10 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     }
 }
 
-/// Updates when pops return to a partition, after the caller has changed the group's cursor. Deletes the hint for the
-/// time `former_end`, at which the previous lease or retry pause would have ended. Keeps the hint that led the last pop
-/// here (`cursor.hint_at`) until the group has caught up or must pause after a failure. If the cursor refers to no
-/// existing hint, writes a new one when pops must return to the partition.
+/// Updates a partition's delivery hints after the caller has changed the group's cursor. Deletes the hint that was due
+/// at the end of the previous lease or retry pause (`former_end`). Keeps the hint that the group's cursor refers to
+/// (`hint_at`) until the group has caught up or must pause after a failure. If the group's cursor refers to no existing
+/// hint, writes one for any lease, retry pause or unread messages of the partition.
 pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
     let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
         return move_to(tables, former_end, cursor, cursor.hinted_at());
@@ -148,32 +147,32 @@ pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor)
     }
 }
 
-/// Minimum backlog, in messages, at which pops take [`MESSAGES_PER_TURN`] messages in a row from a partition that is
-/// consumed in order.
+/// Minimum number of waiting messages at which pops stay with an ordered partition for [`MESSAGES_PER_TURN`] messages.
 const LONG_BACKLOG: i64 = 100;
 /// Number of messages that pops take from a long backlog before they move on to the next partition. Switching
 /// partitions after each message would nearly double the WAL of a pop and its acknowledgment.
 const MESSAGES_PER_TURN: i64 = 16;
 
-/// Returns whether a partition keeps its place among the waiting partitions after a pop has leased its messages.
+/// Returns whether a newly leased partition keeps its place in the order in which pops try partitions.
 fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     let Some(lease) = &cursor.lease else { return false };
     let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
     let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
-    // Pops keep reading a backlog only in the longest-waiting partition, because all other pops must skip it while it
-    // is leased. After a redelivery, pops move on, so that a failing message does not hold up the other partitions.
+    // Only the partition with the oldest hint may stay first in line to work off a backlog, because each leased
+    // partition at the front costs all other pops a lookup. After a redelivery, the partition goes to the end of the
+    // line, so that a failing message does not hold up other partitions.
     let has_long_turn = due.is_oldest && left >= LONG_BACKLOG && cursor.deliveries.attempts() <= 1;
     left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
 
-/// Returns whether the partition has messages, committed or not, after the group's cursor. May also return `true` for
-/// messages that were rolled back, which only costs a pop one lookup.
+/// Returns whether the partition has messages, committed or not, after the group's cursor. Rolled-back messages may
+/// count as unread, which is harmless because an extra hint costs a pop only one lookup.
 fn has_rest(tables: &Tables, cursor: &Cursor) -> bool {
     segment::has_seen_after(cursor.pid, cursor.committed)
         || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
 }
 
-/// Makes the group's pops return to a partition at `time`, because its next message is delayed until then.
+/// Moves a partition's delivery hint to `time`, because the partition's next message is delayed until then.
 pub fn move_to_delay(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, time: i64) {
     move_to(tables, former_end, cursor, Some(time));
 }
@@ -188,8 +187,8 @@ fn move_to(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, next: Opti
     }
 }
 
-/// Deletes a delivery hint whose messages a pop has found in another way, for example by partition name. `written_at`
-/// is the time at which the oldest claimed message was stored.
+/// Deletes the unused delivery hint for messages that a pop has found in another way, for example by partition name.
+/// `written_at` is the time at which the oldest claimed message was stored.
 pub fn remove_for_found_messages(tables: &Tables, queue: &Queue, cursor: &Cursor, written_at: i64) {
     delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
 }
@@ -203,14 +202,14 @@ pub enum IfLeased {
     MoveHint,
 }
 
-/// Decides whether a pop that finds a partition leased only skips it, or keeps pops away until the lease ends.
-/// `skipped` is the number of leased partitions that the pop has already skipped.
+/// Decides whether a pop that skips a leased partition also postpones its delivery hint to the end of the lease. The
+/// argument `skipped` is the number of leased partitions that the pop has already skipped.
 pub fn if_leased(hint: &Hint, skipped: usize) -> IfLeased {
     let is_old = clock::now() - hint.due_at > MAX_HINT_AGE;
     if skipped < MAX_SKIPPED && !is_old { IfLeased::Skip } else { IfLeased::MoveHint }
 }
 
-/// Deletes the hint that led a pop to a partition. The caller has checked that pops will miss no message without it.
+/// Deletes a delivery hint that a pop has used, after the caller has checked that no message still needs the hint.
 pub fn remove_followed(tables: &Tables, hint: &Hint) {
     delivery_hint::delete(tables, hint);
 }
@@ -227,8 +226,8 @@ pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
     taken
 }
 
-/// Postpones the hint that leads pops to a partition with damaged messages, so that they read other partitions first.
-/// Returns `false` if another transaction has locked or deleted the delivery hint.
+/// Postpones the delivery hint of a partition with damaged messages, so that pops read other partitions first. Returns
+/// `false` if another transaction has locked or deleted the delivery hint.
 pub fn postpone_damaged(tables: &Tables, gid: i64, hint: &Hint) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
@@ -242,32 +241,32 @@ pub fn add_for_damaged(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now() + DAMAGED_RETRY_INTERVAL, pid);
 }
 
-/// Points pops to a partition that another transaction is creating. The partition's creator has not done so if it
-/// pushed its messages before the group existed.
+/// Writes a delivery hint for a partition that another transaction is creating, because that transaction has written
+/// none for this consumer group if it pushed before the group existed.
 pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Makes pops return to a partition where a pop has left messages, for example because the group's cursor was locked.
+/// Writes a delivery hint for messages that a pop could not claim, for example because the group's cursor was locked.
 pub fn add_for_busy_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Makes pops return to a partition whose only new messages were uncommitted.
+/// Writes a delivery hint for messages that a pop could not claim because their push had not committed yet.
 pub fn add_for_open_append(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Makes pops return to a partition at `time`, when its messages can be delivered.
+/// Writes a delivery hint for messages that are delayed until `time`.
 pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
 /// [`add_for_delivery`] rounds times up to a multiple of this interval (in microseconds), so that many messages share
-/// one delivery hint. Rounding the end of a lease can delay a redelivery by up to 100 milliseconds.
+/// one delivery hint. Rounding up a hint's due time can delay a redelivery by up to 100 milliseconds.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
 
-/// Makes pops return to a partition at `time`, when some of the messages consumed in parallel can be redelivered.
+/// Writes a delivery hint for messages of a parallel partition that can be redelivered at `time`.
 pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
     if delivery_hint::find(tables, gid, time, pid).is_none() {
@@ -275,20 +274,20 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     }
 }
 
-/// Makes pops return to a partition that is consumed in parallel when its unfinished messages can be redelivered. A
-/// group that has so far popped only by partition name has no hints that lead to these messages.
+/// Writes delivery hints for the redelivery of messages that a group has popped from a parallel partition but not
+/// finished. Pops write no hints for redeliveries as long as their group has popped only by partition name.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);
     }
 }
 
-/// Makes pops return to a partition at `time` to redeliver messages, for example after a nack.
+/// Writes a delivery hint so that pops redeliver messages at `time`, for example after a nack.
 pub fn add_for_returned(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
-/// Maximum time, in microseconds, for which a partition that is consumed in parallel stays the first that pops try.
+/// Maximum time, in microseconds, for which pops read one parallel partition before other partitions get a turn.
 const TURN: i64 = 100_000;
 
 /// Moves a delivery hint that is older than [`TURN`] to the current time, so that the next pops read other partitions
@@ -300,14 +299,14 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
-/// Deletes the hint that asks for a check of all partitions, because the caller is starting that check. If the caller
-/// does not check all partitions, it must call [`continue_sweep`], so that the next pop checks the rest. Returns
-/// `false` if another transaction is already checking the partitions.
+/// Starts a sweep (a check of all partitions for messages) by deleting the hint that requests it. A caller that stops
+/// before the queue's last partition must call [`continue_sweep`], so that the next pop checks the rest. Returns
+/// `false` if another transaction has already started this sweep of the partitions.
 pub fn take_sweep(tables: &Tables, sweep: &Hint) -> bool {
     delivery_hint::delete(tables, sweep)
 }
 
-/// Makes the group's next pop check the remaining partitions, starting after the partition `after`.
+/// Makes the group's next pop search for messages in the partitions whose ids are greater than the argument `after`.
 pub fn continue_sweep(tables: &Tables, gid: i64, after: i64) {
     delivery_hint::insert_sweep(tables, gid, after);
 }
@@ -317,8 +316,8 @@ pub fn sweep_for_new_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes a resumed group check all partitions. Pausing or resuming replaces the group's row, so a concurrent push may
-/// have overlooked the group and not pointed its pops to the new messages.
+/// Makes a consumer group check all partitions for messages after a pause. Pausing or resuming a group replaces its row
+/// in the table `subscription`, so a concurrent push may have missed the group and written no delivery hint for it.
 pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
@@ -355,8 +354,8 @@ pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }
 
-/// Gives a group's old hints the current time, because old hints make the group look idle, and `groupIdleSeconds` drops
-/// idle groups. Pops that name a partition call this function, because they do not otherwise renew hints.
+/// Moves a group's old hints to the current time, because maintenance drops groups with old hints as idle (option
+/// `groupIdleSeconds`). Pops that name a partition call this function, because they bypass hints and so let them age.
 pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
     let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
     if idle_time > 0 {

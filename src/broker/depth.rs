@@ -67,8 +67,8 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<
     Ok(depth)
 }
 
-/// Counts the messages of a queue by state. In each partition, counts the messages from the viewpoint of the slowest
-/// group ([`SlowestGroup`]).
+/// Counts the messages of a queue by state, using in each partition the progress of the consumer group that is furthest
+/// behind there ([`SlowestGroup`]).
 pub fn of_queue(tables: &Tables, queue: &Queue) -> Result<Depth> {
     count(tables, queue, &subscription::of_queue(tables, queue.qid), |_, _, _| {})
 }
@@ -81,8 +81,8 @@ pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }
 
-/// Counts the messages of a queue by state, for the queue as a whole. For each partition, calls `visit` with the index
-/// and the progress of every group that reads it.
+/// Counts the messages of a queue by state, for the queue as a whole. For each partition and each consumer group that
+/// reads it, calls `visit` with the group's index in `groups` and its progress in the partition.
 fn count(
     tables: &Tables,
     queue: &Queue,
@@ -105,7 +105,7 @@ fn count(
     Ok(depth)
 }
 
-/// Calls `visit` with each partition of a queue, in the order of their numeric keys.
+/// Calls `visit` with each partition of a queue, sorted by the partitions' primary key (`pid`).
 pub(super) fn each_partition(
     tables: &Tables,
     queue: &Queue,

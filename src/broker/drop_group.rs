@@ -17,7 +17,7 @@ use crate::tables::{delivery, delivery_hint, dlq_event, parallel_cursor, segment
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Remains {
     Nothing,
-    /// The subscription is kept, so that the group starts again at its original position.
+    /// The subscription is kept, so that the group reads the queue again from where it first started.
     Subscription,
 }
 
@@ -50,12 +50,11 @@ pub fn drop_group(
 /// Deletes the progress of `groups`, which have the same name but belong to different queues. The caller has called
 /// [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
-    // To avoid deadlocks, lock in the same order as acknowledgments do: partitions that are consumed in parallel last.
+    // To avoid deadlocks with acknowledgments, lock the cursors of ordered partitions before those of parallel ones.
     let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
-        // Wake the consumers that wait for messages of the dropped group, because their next pop creates the group
-        // again.
+        // Wake the dropped group's waiting consumers, so that they pop again and thereby recreate the group.
         transaction::wake_consumers(group.qid);
         if remains == Remains::Nothing {
             subscription::remove(tables, group);
@@ -67,9 +66,9 @@ fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i6
     removed
 }
 
-/// Deletes the cursors of these consumer groups, and returns their number. Locks each cursor first, because another
-/// transaction may be replacing its row. Repeats the deletion until no cursor is left, because other transactions may
-/// be creating cursors.
+/// Deletes the cursors of these consumer groups, and returns their number. Locks a group's cursor before deleting it,
+/// because another transaction may be updating it. Repeats until the groups have no cursor left, because concurrent
+/// pops may create new ones.
 fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut removed = 0;
     loop {
@@ -94,8 +93,8 @@ fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     }
 }
 
-/// Deletes these groups' progress and leases in partitions that are consumed in parallel, and returns the number of
-/// deleted cursors. To avoid deadlocks, locks the cursors in order of group name and numeric partition id.
+/// Deletes these groups' progress and leases in parallel partitions, and returns the number of deleted cursors. To
+/// avoid deadlocks, locks the groups' cursors in order of group name and numeric partition id.
 pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut cursors = Vec::new();
     for group in groups {
@@ -136,12 +135,12 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 }
 
 /// Returns whether messages have been waiting for the group since the time `since`. The result may be outdated, because
-/// this function reads cursors without locking them.
+/// this function reads the group's cursors without locking them.
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
-        // Pops renew the hints that lead them to partitions once these are a second old, so a hint from before `since`
-        // shows that the group is idle. If a partition is consumed in parallel, the hint that leads to it can outlive
-        // its messages, so check the messages themselves.
+        // An active group's pops replace delivery hints that are a second old, so a much older hint shows that the
+        // group is idle. A parallel partition can have a delivery hint but no waiting messages, so check the age of its
+        // messages, too.
         return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
@@ -164,16 +163,16 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 }
 
 /// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
-/// Writes the time to the column `not_before`, because the next pop or acknowledgment of the group clears this column.
-/// Only groups that always pop by partition name need this function: other groups find messages through delivery hints,
-/// whose age is the waiting time.
+/// The cursor's column `not_before` holds the start of the wait, because any pop or acknowledgment clears that column.
+/// Only groups that always pop by partition name need this function, because for other groups the age of their delivery
+/// hints shows how long messages have waited.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
             cursor.not_before = Some(clock::now());
             cursor::replace(tables, &cursor);
             // Wake the waiting pops of this group at commit, because they find no messages in the partition while this
-            // transaction locks the cursor.
+            // transaction locks the group's cursor.
             transaction::wake_consumers(group.qid);
         }
         LockedCursor::Held(_) | LockedCursor::Busy => {}
@@ -184,8 +183,8 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
 /// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
     let has_popped_in_parallel = |pid| {
-        // The time of a pop is not stored for partitions that are consumed in parallel, so assume that a group is
-        // active if it pops only by partition name.
+        // Parallel partitions do not record the time of the last pop, so a group that reads them only by name (and thus
+        // has no delivery hints to show its activity) never counts as idle.
         !group.registered
             || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
                 received.unsettled.iter().any(|delivery| delivery.due_at > since)
@@ -204,8 +203,8 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
             }
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
-                // The group is active, because a pop or acknowledgment has cleared the timestamp that an earlier check
-                // for idle groups left in the cursor (`note_waiting_messages`).
+                // The check for idle groups stores a timestamp in each cursor with waiting messages, and pops and
+                // acknowledgments clear it, so a missing timestamp shows that the group is active.
                 None if !group.registered && is_behind(tables, &cursor) => true,
                 None => {
                     segment::at_or_before(tables, pid, cursor.committed).is_some_and(|head| head.created_at > since)

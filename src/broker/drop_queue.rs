@@ -20,8 +20,8 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
         let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
-    // To avoid deadlocks, delete the timers before locking the queue, because sessions that fire timers lock in the
-    // same order.
+    // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that pushes
+    // a scheduled message also locks that message first.
     let had_timers = timer::delete_of_queue(tenant, name);
     queue::lock_name(tables, tenant, name);
     let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(had_timers) };
@@ -30,11 +30,11 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
 }
 
 /// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the queue's rows in
-/// the tables `ready`, `cursor` and `delivery`, and then all partitions in order of name. Transactions that acknowledge
-/// and push messages also lock the partitions last.
+/// the tables `ready`, `cursor` and `delivery`, and then all partitions in order of name. A transaction that both
+/// acknowledges and pushes also locks its group's cursors before any partition.
 fn drop_locked(tables: &Tables, queue: &Queue) {
-    // Delete dead letters before locking partitions, because a replay also locks the dead letter before the partition.
-    // Dead letters that other transactions create in the meantime are deleted at the end of this function.
+    // To avoid deadlocks with replays, which lock a dead letter before its partition, delete the dead letters first.
+    // Dead letters that are created while the queue is being dropped are deleted at the end of this function.
     let mut records = dead_letter::purge(queue.tenant, &queue.name, None);
     subscription::lock_all_groups(queue.qid);
     queues_changed();

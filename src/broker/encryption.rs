@@ -36,8 +36,8 @@ pub struct Opener {
 }
 
 impl Opener {
-    /// Reads the configured keys. If the configured keys are invalid, payloads stay encrypted. This function returns no
-    /// error, because pushes already report invalid encryption keys.
+    /// Reads the configured encryption keys. If the encryption keys are invalid, payloads stay encrypted and reading
+    /// them raises no error, because pushes already report invalid keys.
     pub fn new() -> Opener {
         Opener {
             keys: settings::key_ring().ok().filter(|ring| !ring.is_empty()),
@@ -47,17 +47,16 @@ impl Opener {
 
     /// Returns the payload as its producer pushed it, and whether the returned text is still encrypted.
     ///
-    /// `sealed` says whether the broker has encrypted the payload. By default, decrypts only payloads that the broker
-    /// itself has encrypted. If pops decrypted every payload, an attacker could decrypt a stolen database dump by
-    /// pushing and popping its payloads.
+    /// The argument `sealed` says whether the broker has encrypted the payload. By default, decrypts only payloads that
+    /// the broker itself has encrypted. If pops also decrypted payloads that were pushed as ciphertext, an attacker
+    /// could push ciphertext from a stolen database dump and pop it as plain text.
     pub fn open<'a>(&self, payload: &'a [u8], sealed: bool) -> (Cow<'a, str>, bool) {
         let text = std::str::from_utf8(payload).unwrap_or_default();
         if let Some(ring) = &self.keys
             && (sealed || self.imported)
             && let Some(plain) = ring.decrypt(text)
             && let Ok(plain) = String::from_utf8(plain)
-            // Return a producer-encrypted payload unchanged unless it decrypts to valid JSON, because clients expect
-            // JSON.
+            // Decrypt a payload that its producer encrypted only if the result is the valid JSON that clients expect.
             && (sealed || check_json(&plain, usize::MAX).is_ok())
         {
             return (Cow::Owned(plain), false);

@@ -8,9 +8,9 @@ use crate::tables::{segment, transaction_id};
 use queen_core::id;
 use queen_core::segment::{Frame, transaction_hash};
 
-/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id.
-/// Messages that were stored more than 10 ms after their id's timestamp are found through the lookup table
-/// `transaction_id`, as are messages that their producer has named.
+/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
+/// lookup table `transaction_id` lists the messages that a search by timestamp cannot find: those stored more than 10
+/// ms after their id was generated, and those whose producer chose their transaction id.
 const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
 
 /// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
@@ -27,24 +27,23 @@ pub struct Found {
     pub created_at: i64,
 }
 
-/// Returns all stored messages of the partition with this transaction id, in order of offsets.
+/// Returns the partition's messages that have the given transaction id, in order of offsets.
 pub fn find(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
     search(tables, pid, wanted, |frame| frame.transaction_id_text() == wanted)
 }
 
-/// Returns the stored message of the partition with this id.
+/// Returns the message with the id `message_id`, or `None` if the partition does not contain it.
 pub fn by_id(tables: &Tables, pid: i64, message_id: u128) -> Result<Option<Found>> {
     Ok(search(tables, pid, &id::format(message_id), |frame| frame.id == message_id)?.pop())
 }
 
-/// Returns all stored messages of the partition with this transaction id or message id, in order of offsets.
+/// Returns the partition's messages that have the given transaction id or message id, in order of offsets.
 pub fn find_by_any_id(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
     let message_id = id::parse_canonical(wanted);
     search(tables, pid, wanted, |frame| Some(frame.id) == message_id || frame.transaction_id_text() == wanted)
 }
 
-/// Searches for messages with the transaction id or message id `wanted`, and returns those for which `matches` returns
-/// `true`, in order of offsets.
+/// Returns the messages with the given transaction id or message id that pass the filter `matches`, sorted by offset.
 fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) -> bool) -> Result<Vec<Found>> {
     let mut offsets = transaction_id::candidates(tables, pid, transaction_hash(wanted));
     if let Some(message_id) = id::parse_canonical(wanted)
@@ -68,7 +67,7 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
 }
 
 /// Returns the stored message that a new push with this transaction id would duplicate. Ignores messages that were
-/// stored before `since`.
+/// stored before the time `since`.
 pub fn duplicate(tables: &Tables, pid: i64, wanted: &str, since: i64) -> Result<Option<Found>> {
     Ok(find(tables, pid, wanted)?.into_iter().find(|f| f.created_at >= since))
 }

@@ -24,12 +24,12 @@ pub struct GroupLag {
     pub processing: i64,
     pub oldest_unsettled_at: Option<i64>,
     /// A histogram that counts partitions by the age of the oldest message that the group still has to process.
-    /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the
-    /// boundaries between the histogram's other buckets.
+    /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the ages
+    /// that separate the histogram's buckets.
     pub distribution: [i64; LIMITS.len() + 2],
-    /// The partitions in which the group is furthest behind in time. Partitions without lag come last, beginning with
-    /// the most recently written one. The partition with the least lag is at the top of the heap, and is removed when
-    /// the heap is full.
+    /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, those
+    /// with more recent pushes are preferred. When this heap exceeds [`WorstFilter::max`] partitions, the one with the
+    /// least lag is removed.
     worst: BinaryHeap<(i64, Reverse<Option<i64>>, i64, u128)>,
 }
 
@@ -48,8 +48,7 @@ impl GroupLag {
 /// Selects the partitions that [`GroupLag::worst`] returns.
 pub struct WorstFilter<'a> {
     pub prefix: &'a str,
-    /// Selects only the partitions in this bucket of the histogram [`GroupLag::distribution`]. If `band` is `None`, all
-    /// partitions are selected.
+    /// The bucket of the histogram [`GroupLag::distribution`] whose partitions are selected, or `None` for all buckets.
     pub band: Option<usize>,
     pub max: usize,
 }

@@ -1,5 +1,5 @@
-//! Remembers where the messages of this session's last lease came from. Most consumers pop and acknowledge in the same
-//! session, so remembering the last lease usually saves a search.
+//! Remembers the partitions of this session's last lease. Most consumers pop and acknowledge in the same session, so an
+//! acknowledgment usually need not search the tables for its lease's partitions.
 
 use std::cell::Cell;
 
@@ -25,7 +25,7 @@ pub fn record(lease: u128, partition: LeasedFrom) {
     LAST_LEASE.set((lease, if last != lease || so_far == partition { partition } else { LeasedFrom::Any }));
 }
 
-/// Returns where the messages of a lease are, or [`LeasedFrom::Any`] if it is not the session's last lease.
+/// Returns the partitions of a lease, or [`LeasedFrom::Any`] if it is not the session's last lease.
 pub fn partitions_of(lease: u128) -> LeasedFrom {
     let (last, partitions) = LAST_LEASE.get();
     if last == lease { partitions } else { LeasedFrom::Any }

@@ -12,7 +12,7 @@ use crate::tables::{cursor, delivery, partition};
 use queen_core::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
 
-/// Returns the name of the consumer group whose lease on the partition has this id.
+/// Returns the name of the consumer group that holds the given lease on the partition.
 pub fn group_of(tables: &Tables, partition_id: u128, lease: u128) -> Option<String> {
     let partition = partition::by_id(tables, partition_id)?;
     let has_lease = |gid| cursor::newest(tables, gid, partition.pid)?.lease.filter(|current| current.id == lease);
@@ -81,8 +81,8 @@ pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>)
     }
     match with_message.as_slice() {
         [(partition_id, group)] => settle_one(tables, tenant, *partition_id, group, Some(lease), ack),
-        // No leased message has this transaction id, so the acknowledgment fails. Each partition of the lease will
-        // refuse the acknowledgment, but try them all to find the most helpful error text.
+        // No leased message has this transaction id, so the acknowledgment fails. The error text for an unknown message
+        // differs between partitions, so try each leased partition and return the most helpful text.
         [] => {
             let helpfulness = |result: &AckResult| match result.error {
                 Some(INVALID_LEASE) => 0,
@@ -126,7 +126,7 @@ pub fn release(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     Ok(partitions + settle::parallel::release_lease(tables, tenant, lease)?)
 }
 
-/// Consecutive messages of a renewed lease.
+/// A range of offsets in one partition whose lease was extended.
 pub struct Renewed {
     pub pid: i64,
     pub first: i64,
@@ -145,7 +145,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
             }
         }
     }
-    // To avoid deadlocks, lock the cursors of all leases sorted by group name, then by the partition's primary key.
+    // To avoid deadlocks, lock the consumer groups' cursors in order of group name and numeric partition id.
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {
@@ -160,7 +160,7 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
         }
         renewed[n].push(Renewed { pid, first: cursor.committed + 1, last, expires_at: end });
     }
-    // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after all cursors.
+    // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after the groups' cursors.
     let end = clock::now() + i64::from(seconds) * 1_000_000;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
         let of_parallel = settle::parallel::renew_lease(tables, tenant, lease, end)?;

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
-/// Minimum ratio of pause to working time, so that maintenance uses at most a twentieth of a core.
+/// Maintenance pauses at least this many times as long as it has worked, so it uses at most 5% of a CPU core.
 const PAUSE_FACTOR: i64 = 20;
 /// Time after which a maintenance step stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
@@ -77,8 +77,8 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     Ok(Some((removed, tidy())))
 }
 
-/// Applies retention to each queue, continuing where the last maintenance step stopped. Stops at the time `until`.
-/// Returns whether all queues are done.
+/// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
+/// queue, or `false` if it has to stop earlier, at the time `until`.
 fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
         if qid != progress.qid {
@@ -99,8 +99,8 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     true
 }
 
-/// Deletes old messages of the queue, starting after the partition `after`. Stops at the time `until`, and returns the
-/// last finished partition. Returns `None` if the queue has no more partitions to handle.
+/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the id of
+/// the last cleaned partition if it has to stop at the time `until`, or `None` if the queue is finished.
 fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
@@ -122,7 +122,7 @@ pub struct Tidied {
 }
 
 /// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
-/// several rows (such as the number of duplicates of a queue) into one row each. Ends expired replay plans.
+/// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
 fn tidy() -> Tidied {
     let orphans = delivery_hints::remove_orphans()
         + cursor::remove_orphans()

@@ -20,7 +20,7 @@ const MAX_FIRST_CONTACTS: usize = 500;
 /// Maximum number of subscriptions that a backend caches, except if a single pop needs more.
 const MAX_CACHED: usize = 20_000;
 
-/// The matching queues, each with the popping group's subscription, sorted by [`Subscription::gid`].
+/// The queues that match a pop's namespace and task, each with the pop's consumer group, sorted by group id.
 type Members = Rc<Vec<(Queue, Subscription)>>;
 
 /// Key of a cache entry: tenant, namespace, task and name of the consumer group.
@@ -31,7 +31,7 @@ struct Cache {
     /// The value of [`list_generation`] just before the cached queues were read. If [`list_generation`] has changed,
     /// the cached queues are outdated.
     generation: u64,
-    /// The key of the newest queue of any tenant at the time when the cache was filled.
+    /// The id of the queue that was the newest in the database when this cache was filled.
     newest_qid: i64,
     entries: HashMap<Key, Members>,
 }
@@ -45,8 +45,8 @@ thread_local! {
 
 fn cached(tables: &Tables, key: &Key) -> Option<Members> {
     let generation = list_generation();
-    // The cached list of queues is outdated as soon as any session creates a queue. Look for a new queue in the table
-    // itself, because a commit wakes waiting pops shortly before PostgreSQL sends its cache invalidations.
+    // The cached list of queues is outdated as soon as any session creates a queue. Query the table of queues for new
+    // ones, because a commit can wake this pop before the commit's cache invalidation arrives.
     let newest_qid = queue::newest(tables);
     CACHE.with_borrow(|cache| {
         let current = cache.generation == generation && cache.newest_qid == newest_qid;
@@ -69,11 +69,11 @@ fn store(generation: u64, newest_qid: i64, key: Key, members: &Members) {
 }
 
 impl Search<'_> {
-    /// Pops from any queue whose options `namespace` and `task` have the given values. `None` matches every namespace
-    /// or task.
+    /// Pops from the queues whose options `namespace` and `task` have the given values. If the argument `namespace` or
+    /// `task` is `None`, queues are not filtered by that option.
     ///
-    /// The first pop subscribes the consumer group to all queues with this namespace and task. Each pop begins with a
-    /// different queue, so that a busy queue does not delay the messages of other queues.
+    /// A consumer group's first pop subscribes it to all queues with the requested namespace and task. Each pop begins
+    /// with a different queue, so that a busy queue does not delay the messages of other queues.
     pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
         let key = (tenant, namespace.map(str::to_owned), task.map(str::to_owned), self.group.to_owned());
         let members = match cached(self.tables, &key) {
@@ -113,8 +113,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the queues that match `key`, each with the popping group's subscription. Creates missing subscriptions,
-    /// but at most [`MAX_FIRST_CONTACTS`] in one call.
+    /// Returns the queues with the namespace and task in `key`, each with the subscription of the pop's consumer group.
+    /// Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
     fn members(&self, key: Key) -> Result<Members> {
         let (tenant, namespace, task, _) = &key;
         let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);

@@ -10,14 +10,14 @@ thread_local! {
     static IDS: RefCell<IdGenerator> = RefCell::new(IdGenerator::new());
 }
 
-/// Reserves `n` consecutive message ids, and returns the first one. The ids contain the time `at` (in microseconds
-/// since 2000-01-01 UTC), but never an earlier time than this backend's previous id.
+/// Reserves `n` consecutive message ids, and returns the first one. Each id embeds a timestamp: the argument `at`
+/// (microseconds since 2000-01-01 UTC) or, if later, the timestamp of this backend's previous id.
 pub fn new_message_ids(at: i64, n: u64) -> u128 {
     IDS.with_borrow_mut(|ids| ids.reserve(clock::to_unix(at), n))
 }
 
-/// Returns the id for a scheduled message that will be stored at the time `at`. The id contains the time `at`, because
-/// searches find a message by the time in its id.
+/// Returns the id for a scheduled message that will be stored at the time `at`. The id embeds the scheduled time,
+/// because a lookup by message id searches the messages stored around the time in the id.
 pub fn new_message_id_at(at: i64) -> u128 {
     // Do not use the session's id generator: it never goes backwards, so after one id with a future time, its later ids
     // would have that time, too.
@@ -29,7 +29,7 @@ pub struct Push<'a> {
     pub queue: Cow<'a, str>,
     pub partition: Cow<'a, str>,
     pub payload: Cow<'a, str>,
-    /// The producer's name for the message, by which queen recognises a repeated push. Defaults to the message id.
+    /// The deduplication key, by which queen recognises a repeated push, or `None` to use the message id as the key.
     pub transaction_id: Option<Cow<'a, str>>,
     /// How long a repeated push counts as a duplicate, or `None` to use the queue's deduplication window.
     pub unique_until: Option<UniqueUntil>,
@@ -45,7 +45,7 @@ pub struct Push<'a> {
 }
 
 impl<'a> Push<'a> {
-    /// Creates a push whose interface is SQL, and whose optional fields are empty.
+    /// Creates a push that counts as made through SQL rather than HTTP, with all optional fields set to `None`.
     pub fn new(
         tenant: u128,
         queue: impl Into<Cow<'a, str>>,
@@ -84,9 +84,9 @@ pub enum UniqueUntil {
     Started,
 }
 
-/// Whether the appending transaction is running, preparing or committing. A transaction can also store the messages of
-/// sessions that are waiting to push to the same partition. It does this work for other sessions only while committing,
-/// because they must wait until it ends.
+/// The phase of the transaction that appends messages to a partition. A committing transaction can also append the
+/// messages of other sessions that wait for the same partition. A running or preparing transaction appends only its own
+/// messages, because other sessions would have to wait until it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TransactionPhase {
     /// The transaction is running, and may continue for a long time.

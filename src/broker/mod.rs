@@ -1,5 +1,5 @@
-//! The rules for appending, delivering, acknowledging and deleting messages in the database. The crate `queen_core`
-//! contains the rules that work without a database.
+//! The rules for appending, delivering, acknowledging and deleting messages in the database. Broker logic that needs no
+//! database access is in the crate `queen_core`.
 
 pub mod ack_batch;
 pub mod append;

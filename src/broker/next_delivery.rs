@@ -19,15 +19,15 @@ use std::collections::HashSet;
 /// another transaction's commit can make messages available.
 pub type NextDelivery = Option<i64>;
 
-/// Returns the time at which a pop from any partition of the queue may find messages.
+/// Returns the earliest time at which a pop that names no partition may find messages in the queue.
 pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     match subscription::find(tables, queue.qid, group).filter(|g| g.registered) {
         Some(group) if group.paused => None,
         Some(group) => skip_in_use(tables, queue, &group, delivery_hint::earliest_of_all(tables, group.gid), i64::MAX),
         // Pops of the group find no messages while another transaction is creating the group.
         None if subscription::is_being_added(tables, queue.qid, group) => None,
-        // The group does not exist. The client should pop now, because the pop creates the group, which then gets all
-        // later messages.
+        // Tell the client of a new consumer group to pop now, because the first pop subscribes the group to the queue,
+        // so that the group gets all messages pushed from then on.
         None => Some(clock::now()),
     }
 }
@@ -42,7 +42,7 @@ pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, up
 }
 
 /// Returns when `queen.wait` should tell a consumer to pop, if its group is new or has only popped by partition name.
-/// The wait ends now if the queue has messages.
+/// Returns the current time if the queue has messages, unless another transaction is subscribing the group.
 pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
 }
@@ -71,7 +71,7 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
 struct Limits(ConcurrencyLimits, AtWork);
 
 impl Limits {
-    /// Returns `None` if the queue has no limits.
+    /// Returns `None` if the queue has no concurrency limits.
     fn read(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<Self> {
         let limits = queue.options.concurrency_limits();
         let has_limit = limits.group > 0 || limits.partition > 0;
@@ -79,7 +79,7 @@ impl Limits {
     }
 
     /// If the group has reached its concurrency limit in the partition `pid`, returns the time at which a pop should
-    /// try again. Without a partition, checks the concurrency limit for the whole queue.
+    /// try again. If `pid` is `None`, checks the group's concurrency limit for the whole queue.
     fn end(&self, pid: Option<i64>) -> NextDelivery {
         let Self(limits, at_work) = self;
         let limit = if pid.is_some() { limits.partition } else { limits.group };
@@ -91,7 +91,7 @@ impl Limits {
 #[derive(Clone, Copy)]
 enum Redeliveries {
     All,
-    /// Only redeliveries that are due now, because the caller looks up later ones for all partitions at once.
+    /// Look only for messages due for redelivery now, because the caller finds future redeliveries in one lookup.
     Due,
 }
 
@@ -134,8 +134,8 @@ fn of_existing_group(
     after(tables, queue, partition, committed, now)
 }
 
-/// Returns the time at which the first message after the offset `committed` can be delivered, or `now` if it is already
-/// due.
+/// Returns the time at which a group can get its next message from a partition, or the current time if that message is
+/// already due. The argument `committed` is the offset up to which the group has read the partition.
 fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, now: i64) -> Result<NextDelivery> {
     let from = (committed + 1).max(segment::trimmed(tables, partition.pid) + 1);
     let mut written_at = None;
@@ -158,14 +158,14 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
 }
 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
-/// Polling is necessary because a rollback wakes no consumers.
+/// A waiting consumer has to poll, because only a commit wakes it, and a rollback does not.
 const RECHECK: i64 = 1_000_000;
 /// Interval at which a waiting consumer checks a busy partition that its group processes in parallel, in microseconds.
 /// A partition is busy while another transaction moves the group's position, or changes messages due for redelivery.
 const IN_USE_RECHECK: i64 = 50_000;
 
-/// Postpones the time of the next pop if the messages that seem to be available are all in use by other consumers. The
-/// rows that tell pops where to look for messages (delivery hints) stay while the messages are being processed.
+/// Returns when a waiting consumer should pop, ignoring messages that other consumers are processing. A delivery hint
+/// (a row that points pops to a partition) does not prove that messages are available, because it stays during a lease.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {
@@ -177,8 +177,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     }
     let mut earliest: Option<i64> = None;
     let mut leased = 0;
-    // If consumers process a partition in parallel, check it only once, because their past leases can leave thousands
-    // of rows that point to it.
+    // Check each parallel partition only once, although past leases can leave thousands of delivery hints (rows that
+    // point pops to a partition) for it.
     let mut checked_parallel = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
@@ -193,10 +193,10 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
         let next = match partition {
             Some(_) if let Some(end) = limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) => Some(end),
             Some(partition) => of_existing_group(tables, queue, &partition, group, now, Redeliveries::Due)?,
-            // Ignore another transaction's uncommitted row, because the commit wakes waiting consumers if messages
-            // become available.
+            // Ignore a delivery hint that another transaction is still inserting, because that transaction's commit
+            // wakes waiting consumers if messages become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // Another transaction is searching all partitions of the queue for messages, which does not block pops.
+            // Check the partitions one by one, because pops can read them while another transaction is sweeping them.
             None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
@@ -215,7 +215,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
                 Some(now + RECHECK)
             }
             // To limit the work, tell the client to pop after `MAX_SKIPPED` partitions have turned out to be leased.
-            // The pop marks the other leased partitions, so that waiting consumers skip them until their leases end.
+            // The pop postpones the delivery hints of further leased partitions until their leases end.
             None if leased == MAX_SKIPPED => Some(now),
             None => {
                 leased += 1;
@@ -227,13 +227,13 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
         Ok::<_, crate::error::Error>(earliest.is_none_or(|earliest| earliest > now))
     });
     if checked.is_err() {
-        // Let the client pop, because the pop reports the damaged segment.
+        // A stored segment is damaged, so tell the client to pop, because the pop returns that error to the client.
         return next;
     }
     if earliest.is_some_and(|earliest| earliest <= now) {
         return earliest;
     }
-    // Look up future delivery times last, so as not to miss a partition that another pop is postponing right now.
+    // Read future delivery hints after the due ones, so as not to miss a hint that a concurrent pop is postponing.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
 }

@@ -12,8 +12,8 @@ use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
-/// Maximum number of cursors that [`PartitionList`] reads to find the partitions that a group has popped by name. If
-/// the group has more cursors, all partitions of the queue are read instead.
+/// Maximum number of a consumer group's cursors (one per partition) to read in order to find the group's partitions.
+/// For a group with more than `MAX_CURSORS` cursors, [`PartitionList`] scans all partitions of the queue.
 const MAX_CURSORS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,8 +55,8 @@ impl<'t> PartitionList<'t> {
         PartitionList { tables, queue, groups, is_of_group: group.is_some(), now: clock::now() }
     }
 
-    /// Calls `visit` with at most `max_rows` partitions whose names begin with `prefix`. With [`Sort::Name`], lists
-    /// only names greater than `after`.
+    /// Calls `visit` with at most `max_rows` partitions whose names begin with `prefix`. When sorting by name, lists
+    /// only partitions whose names sort after the argument `after`.
     pub fn each(
         &self,
         sort: Sort,
@@ -101,8 +101,8 @@ impl<'t> PartitionList<'t> {
             }
             return Ok(());
         }
-        // First find the partition whose name equals the prefix, because the search below only finds names after the
-        // prefix.
+        // Look up the partition whose name equals `prefix` separately, because `partition::by_name` excludes the name
+        // at which it starts.
         let mut page = Vec::new();
         if after < prefix {
             page.extend(partition::find(self.tables, self.queue.qid, prefix));
@@ -124,8 +124,8 @@ impl<'t> PartitionList<'t> {
         }
     }
 
-    /// Returns the partitions that the group has popped by name, limited to names greater than `after`. Returns `None`
-    /// if the group can pop from any partition, or has more than [`MAX_CURSORS`] cursors.
+    /// Returns the partitions that the group has popped from, and whose names sort after the argument `after`. Returns
+    /// `None` if the group can pop without naming a partition, or has read more than [`MAX_CURSORS`] partitions.
     fn popped_by_name(&self, after: &str) -> Option<Vec<Partition>> {
         let [group] = self.groups.as_slice() else { return None };
         if !self.is_of_group || group.registered {
@@ -181,8 +181,8 @@ impl<'t> PartitionList<'t> {
         Ok(())
     }
 
-    /// Returns the progress of the selected or slowest group in a partition, or `None` if the selected group does not
-    /// read it.
+    /// Returns the progress in a partition of the slowest consumer group in `self.groups`. Returns `None` if the list
+    /// is restricted to one group, and that group does not read the partition.
     fn progress(&self, partition: &Partition, stored: &StoredRange) -> Result<Option<GroupProgress>> {
         let mut slowest = SlowestGroup::default();
         for group in &self.groups {
@@ -195,8 +195,8 @@ impl<'t> PartitionList<'t> {
         Ok(Some(slowest.progress(stored)))
     }
 
-    /// Calls `visit` with a partition and the progress of the selected group, or of the slowest group if none is
-    /// selected. Returns `false` without calling `visit` if the selected group does not read the partition.
+    /// Calls `visit` with the details of one partition. Skips the partition and returns `false` if the list is
+    /// restricted to a consumer group that does not read the partition.
     fn visit(&self, partition: &Partition, visit: &mut dyn FnMut(&ListedPartition<'_>)) -> Result<bool> {
         let mut stored = StoredRange::read(self.tables, partition.pid);
         let Some(progress) = self.progress(partition, &stored)? else { return Ok(false) };

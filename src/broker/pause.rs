@@ -18,7 +18,7 @@ use std::cell::RefCell;
 const MAX_REASON_BYTES: usize = 500;
 
 /// Pauses a consumer group because an operator has asked for it. Returns `false` if the group is already paused or was
-/// dropped. The caller has called [`subscription::lock_group`].
+/// dropped. The caller must have locked the group with [`subscription::lock_group`].
 pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Option<&str>) -> bool {
     let reason = reason.map(|reason| cut(reason).to_owned());
     let changed = subscription::pause(tables, group.gid, reason.as_deref());
@@ -36,7 +36,7 @@ pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Optio
     changed
 }
 
-/// Resumes a paused group. Returns `false` if the group is not paused. The caller has called
+/// Resumes a paused group. Returns `false` if the group is not paused. The caller must have locked the group with
 /// [`subscription::lock_group`].
 pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
     let changed = subscription::resume(tables, group.gid);
@@ -92,8 +92,8 @@ pub fn clear_failures() {
 /// Pauses groups that have too many dead letters with the same cause, when the transaction is about to commit.
 ///
 /// Only one transaction at a time counts a group's dead letters, because concurrent transactions would miss each
-/// other's rows. Dead letters are counted just before the commit, because counting takes a lock, and locking a group's
-/// cursor afterwards could deadlock.
+/// other's uncommitted dead letters. The lock for counting dead letters is taken just before the commit, because a
+/// transaction that held it while locking a consumer group's cursor could deadlock.
 pub fn pause_failing_groups(tables: &Tables) {
     let mut failures = FAILURES.with_borrow_mut(std::mem::take);
     failures.sort_by_key(|failure| failure.group.gid);

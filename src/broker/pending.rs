@@ -22,7 +22,7 @@ struct Pending {
     levels: Vec<(i32, usize)>,
     /// For each partition: the next reserved message id, and how many reserved ids are left.
     reserved: HashMap<(u128, String, String), (u128, u64)>,
-    /// Maps each transaction id that a producer has chosen to the position and the message id of its push.
+    /// Maps each deduplication key to its push's index among all pushes of this transaction, and to its message id.
     explicit: HashMap<(u128, String, String, String), (usize, u128)>,
     appended: usize,
     /// For each call of [`append_all`] inside a savepoint: a copy of the pushes that were pending before the call. A
@@ -98,8 +98,7 @@ pub fn keep(level: i32) {
         for flushed in &mut p.flushed {
             flushed.level = flushed.level.min(level - 1);
         }
-        // Free the copies of appended pushes once no savepoint encloses them, because only a rollback to a savepoint
-        // needs them.
+        // Once the outermost savepoint is released, free the copies of pushes that were kept for a rollback to it.
         p.flushed.retain(|f| f.level > 1);
     });
 }
@@ -107,9 +106,9 @@ pub fn keep(level: i32) {
 /// After a rollback to the savepoint at the nesting level `level`, discards the pushes that were made since the
 /// savepoint.
 pub fn discard(level: i32) {
-    // Forget the offsets that this transaction has appended, because the rollback has unlocked their partitions for
-    // other producers. In a queue without a deduplication window, a push after the rollback may therefore not be
-    // recognised as a duplicate of one before the savepoint.
+    // Forget where this transaction's messages begin in each partition, because the rollback may have unlocked the
+    // partition for other producers. In a queue without a deduplication window, a push after a rollback to a savepoint
+    // may not be recognised as a duplicate of a push before the savepoint.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
         // Pushes that were made before the savepoint, but appended after it, become pending again.
@@ -141,8 +140,8 @@ pub fn clear() {
     forget_first_offsets();
 }
 
-/// Appends all pending pushes. Returns the number of stored messages. Skips duplicates that are detected only now, and
-/// counts them in the queue's statistics.
+/// Appends all pending pushes. Returns the number of stored messages. Skips pushes that turn out to be duplicates
+/// during the append, and counts them in their queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     if is_empty() {
         return Ok(0);
@@ -178,7 +177,7 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
     Ok(())
 }
 
-/// Copies the texts of a push, so that the push can stay in memory until the commit.
+/// Copies the borrowed strings of a push, so that the push can stay in memory until the commit.
 pub fn owned(push: Push<'_>) -> Push<'static> {
     let own = |c: Cow<'_, str>| Cow::Owned(c.into_owned());
     Push {

@@ -16,7 +16,7 @@ thread_local! {
     static HAS_REPORTED_LEASED_PARTITION: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Explains an empty pop with a NOTICE if the queue is new, or if its only partition is leased.
+/// Explains an empty pop with a NOTICE if the pop has created the queue, or if the queue's only partition is leased.
 pub fn explain_no_messages(tables: &Tables, search: &Search<'_>, tenant: u128, queue_name: &str) -> Result<()> {
     if search.has_created_queue {
         report_new_queue(tables, tenant, queue_name);

@@ -64,8 +64,8 @@ impl StoredRange {
 
 #[derive(Clone)]
 pub struct GroupProgress {
-    /// The group is done with all messages up to this offset. Consumers that process a partition in parallel may also
-    /// be done with some later messages.
+    /// The offset up to which the group is done with all messages of the partition. In a parallel partition, messages
+    /// finish out of order, so the group may also be done with messages at higher offsets.
     pub settled: i64,
     /// Offset of the first message that waits for a consumer, or the partition's next offset if there is none.
     pub first_pending: i64,
@@ -73,7 +73,7 @@ pub struct GroupProgress {
     pub pending: i64,
     /// Number of leased messages.
     pub processing: i64,
-    /// The group's lease with the earliest end, or `None` if the group has no lease in the partition.
+    /// The group's lease that expires first, or `None` if the group has no lease in the partition.
     pub lease: Option<Lease>,
     pub leases: Vec<u128>,
 }
@@ -147,7 +147,7 @@ impl GroupProgress {
     }
 }
 
-/// A special value of [`Delivery::due_at`]: the messages become available only if their uncommitted pop rolls back.
+/// The value of [`Delivery::due_at`] for messages of an uncommitted pop, which become available if that pop rolls back.
 pub const MAY_ROLL_BACK: i64 = i64::MAX;
 
 #[derive(Default)]
@@ -167,13 +167,13 @@ impl ReceivedMessages {
         Some(received)
     }
 
-    /// Works like [`Self::read`], but skips the table `delivery`, which can list millions of popped messages. In the
-    /// result, the field `unsettled` has only the messages of pops that are uncommitted or rolled back.
+    /// Works like [`Self::read`], but skips the table `delivery`, which can list millions of popped messages. The
+    /// returned [`Self::unsettled`] lists only messages whose pop is uncommitted or was rolled back.
     pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
         let unsettled = next.taken.iter().map(|taken| {
-            // If the pop of these messages was rolled back (`taken.row == next.row`), they are available now.
+            // Messages whose pop was rolled back (`taken.row == next.row`) can be delivered again at once.
             let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
             Delivery::new(gid, pid, due_at, taken.first, taken.last)
         });

@@ -1,5 +1,5 @@
 //! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
-//! `append.rs` writes the rows, and `pg/transaction.rs` decides when the commit waits for the disk.
+//! `append.rs` inserts the messages, and `pg/transaction.rs` decides whether the commit waits for the WAL flush.
 
 use crate::broker::append::append;
 use crate::broker::message::{Push, Pushed, TransactionPhase, UniqueUntil};
@@ -30,8 +30,8 @@ pub struct Deferred {
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
-        // A message that its producer has not named needs no duplicate check, so a cached lookup of the queue is
-        // enough. The cache may miss a queue created in the last second, but the append looks the queue up again.
+        // A message without a deduplication key needs no duplicate check, so a cached lookup of its queue is enough.
+        // The queue cache may miss a queue created in the last second, but the queue is looked up again at commit.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
     if let Some(queue) = queue {
@@ -48,8 +48,8 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
                 None => find_message::duplicate(tables, partition.pid, transaction_id, clock::now() - window)?,
             }
         {
-            // Keep the duplicate in memory, and check it again at the commit. If a consumer gets the original message
-            // before the commit, the new message is no longer a duplicate, and must be stored.
+            // With `UniqueUntil::Started`, keep a duplicate push in memory, and check it again at commit, because it
+            // stops being a duplicate if a consumer gets the original message before then.
             if push.unique_until == Some(UniqueUntil::Started) {
                 pending::add(pending::owned(push), nest_level());
             }
@@ -64,8 +64,8 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     Ok(Deferred { message_id, duplicate, original: None })
 }
 
-/// Appends messages immediately instead of at commit. If a queue does not exist, creates it with the default options of
-/// `interface`.
+/// Appends messages immediately instead of at commit. Creates missing queues with the default options of the interface
+/// (SQL or HTTP) that the client has used.
 ///
 /// # Errors
 /// If an item is invalid, the error text begins with the item's position in `items`.
@@ -86,7 +86,7 @@ pub fn push_now<'a>(
     Ok(pushes.into_iter().zip(results).collect())
 }
 
-/// Checks an item of a request, and returns it as a push.
+/// Validates one message of a push request, and converts it to a [`Push`].
 pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
     names::check_queue(&item.queue)?;
     names::check_partition(&item.partition)?;
@@ -99,8 +99,7 @@ pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface:
     check_payload_size(item.payload)?;
     if let Err(e) = check_deadline(item.headers) {
         // An invalid deadline in the headers of a message is an error only if the queue has the option `deadlines`.
-        // Read the queue's options only
-        // after finding an invalid deadline, because invalid deadlines are rare.
+        // Read the queue's options only after finding an invalid deadline, because invalid deadlines are rare.
         let queue = queue::find_recent(tables, tenant, &item.queue)?;
         if queue.is_some_and(|queue| queue.options.deadlines) {
             return Err(e);

@@ -6,8 +6,8 @@ use crate::pg::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::{partition, segment};
 
-/// Maximum number of segments (rows of stored messages) to read for one time interval. In a busier interval, it is
-/// faster to count the messages by subtracting the offsets at its start and its end.
+/// Maximum number of segments (rows of stored messages) to read for one time interval. If an interval has more segments
+/// than this limit, subtracting its first message offset from the next interval's is faster.
 const MAX_READ_SEGMENTS: usize = 100;
 
 /// Returns the number of messages stored in each time interval. `times` contains the boundaries of the intervals, in
@@ -26,7 +26,7 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);
     while let Some(from) = next.take() {
-        // The index in `times` at which the current interval ends, and the number of rows read in this interval.
+        // The index in `times` at which the current interval ends, and the number of segments read in this interval.
         let (mut interval_end, mut segments) = (0, 0);
         segment::walk_heads(tables, pid, from, i64::MAX, |head, _| {
             if head.created_at >= end {
@@ -41,7 +41,7 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
                 counts[interval_end - 1] += head.end - head.base + 1;
                 return Ok(true);
             }
-            // This time interval has too many rows to read, so count its remaining messages by subtracting offsets.
+            // This time interval has too many segments, so count its remaining messages by subtracting offsets.
             next = segment::first_since(tables, pid, times[interval_end]);
             counts[interval_end - 1] += next.unwrap_or(log_end) - head.base;
             Ok(false)

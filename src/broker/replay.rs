@@ -1,16 +1,16 @@
-//! Replays dead letters: pushes the message of a dead letter to a queue again. This module serves both replay plans and
-//! the replay or repair of a single dead letter.
+//! Replays dead letters: pushes the message of a dead letter to a queue again. Bulk replays (replay plans) and replays
+//! of a single dead letter both call this module.
 //!
 //! Who may replay:
-//! - In SQL, the roles `queen_operator`, `queen_admin` and `queen_sidecar` may replay and approve replays. The `GRANT`
-//!   statements are in `sql/functions/`: see `dlq_move_v1.sql`, `dlq_repair.sql`, `dlq_plan.sql`, `dlq_approve.sql` and
-//!   `dlq_run.sql`. `sql/00-guard-and-roles.sql` makes `queen_admin` a member of `queen_operator`.
+//! - In SQL, the roles `queen_operator`, `queen_admin` and `queen_sidecar` may replay and approve replays. The right to
+//!   replay is granted in `sql/functions/`: see `dlq_move_v1.sql`, `dlq_repair.sql`, `dlq_plan.sql`, `dlq_approve.sql`
+//!   and `dlq_run.sql`. `sql/00-guard-and-roles.sql` makes `queen_admin` a member of `queen_operator`.
 //! - Over HTTP, replaying and approving need the access level `ReadWrite`, which tokens with the role `read-write` or
 //!   `admin` have (`sidecar/src/auth/roles.rs`). With `JWT_ENABLED` off, the default, the sidecar asks for no token.
 //! - If the dead letter's queue has the option `requireApproval`, even an admin needs an approved replay plan that
 //!   contains the dead letter ([`check_approval`]). The author of a plan cannot approve it
-//!   (`crates/queen-core/src/replay_plan/mod.rs`). queen tells people apart by the setting `queen.actor` or, if it is
-//!   not set, by their PostgreSQL login.
+//!   (`crates/queen-core/src/replay_plan/mod.rs`). A plan's author and approver are identified by the setting
+//!   `queen.actor` or, if it is not set, by their PostgreSQL login.
 
 use crate::broker::append::append;
 use crate::broker::dead_letter::{Replayable, replayable_payload};
@@ -34,7 +34,7 @@ pub struct Destination<'a> {
 }
 
 impl Destination<'_> {
-    /// Checks the names of the destination's queue and partition, which a replay must do before it locks rows.
+    /// Validates the destination's queue name and partition name. Call this before locking the dead letter to replay.
     pub fn check(&self) -> Result<()> {
         if let Some(queue) = self.queue {
             names::check_queue(queue)?;
@@ -115,9 +115,9 @@ fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaire
     Err(error(ErrorKind::ApprovalRequired, message).with_hint(hint))
 }
 
-/// Replays a dead letter, which the caller has locked, and sets its status to `replayed`. If the replay is a duplicate,
-/// keeps the dead letter's status, because a producer may have pushed an unrelated message with the same transaction
-/// id.
+/// Replays a dead letter, which the caller has locked, and sets its status to `replayed`. If deduplication drops the
+/// replayed message, leaves the dead letter's status unchanged, because the existing message with the same
+/// deduplication key may be an unrelated one.
 pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
     let replayed = replay(record, to, repaired)?;
     if replayed.as_ref().is_some_and(|replayed| !replayed.duplicate) {
@@ -127,8 +127,8 @@ pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&s
 }
 
 /// Appends the message of a dead letter, which the caller has locked, to a queue. For deduplication, the message gets
-/// the transaction id `dlq:<id of the dead letter>`, or `repair:<new uuid>` if the caller has replaced the payload. If
-/// the destination queue has deduplication on, and the partition still has a message with that id, appends nothing.
+/// the transaction id `dlq:<id of the dead letter>`, or `repair:<new uuid>` if the caller has replaced the payload.
+/// Appends nothing if the destination has deduplication on, and still has a message with the same transaction id.
 /// Returns `None` if the dead letter is redacted and the original message was deleted. Returns `ApprovalRequired` if
 /// the replay needs an approval and has none, and `EncryptionUnavailable` if an encryption key is missing.
 pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {

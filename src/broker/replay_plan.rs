@@ -1,4 +1,4 @@
-//! Runs replay plans, which replay many dead letters in batches, and repairs single dead letters.
+//! Replays lists of dead letters (replay plans) in batches, and replays single dead letters with a corrected payload.
 //! [`queen_core::replay_plan`] defines the states of a replay plan, and the steps that each state allows.
 
 use crate::broker::replay::{Destination, replay_and_keep};
@@ -43,7 +43,7 @@ pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value>
 /// letter does not exist. Also returns the errors of [`crate::broker::replay::replay`].
 pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
     let (tenant, actor, hash) = (settings::tenant()?, settings::actor()?, payload_hash(payload.as_bytes()));
-    // To avoid deadlocks, lock the replay plan before the dead letter, as all functions do.
+    // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
     let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash))
         .and_then(|plan_id| replay_plan::lock(tenant, plan_id))
         .filter(|plan| plan.state == State::Approved);
@@ -104,8 +104,8 @@ pub fn end_expired_plans(tenant: Option<u128>) {
     }
 }
 
-/// Replays the next batch of a replay plan. If the plan has stopped after its first few trial messages, checks instead
-/// whether it may continue. Returns the number of attempted replays.
+/// Replays the next batch of a replay plan. If the plan is waiting after its canary (its first few messages), only
+/// checks whether the canary's results allow it to continue. Returns the number of attempted replays.
 fn run_batch(mut plan: Plan) -> i32 {
     let now = clock::now();
     let actor = plan.started_by.clone().unwrap_or_default();

@@ -38,9 +38,9 @@ pub enum EmptyPartition {
     Drop,
 }
 
-/// Deletes old messages according to the queue's retention options, starting after the partition `after`. Stops at the
-/// time `until` (in microseconds since 2000-01-01 UTC), and returns the last finished partition. Returns `None` if the
-/// queue has no more partitions to handle.
+/// Deletes a queue's expired messages, in the partitions whose ids are greater than the argument `after`. If the
+/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the id of the last partition that
+/// was cleaned up. Returns `None` after cleaning up all partitions of the queue.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -110,8 +110,8 @@ fn passed_by_all(
     Ok(lowest)
 }
 
-/// Returns the offset of the first message that is leased, or waits for a retry, beyond the time `since`. Considers
-/// only groups whose consumers process the partition in parallel. Returns `None` if there is no such message.
+/// Returns the lowest offset, if any, of a message whose lease or retry delay ends later than the argument `since`.
+/// Considers only groups whose consumers process the partition in parallel.
 fn first_in_use(
     tables: &Tables,
     queue: &Queue,
@@ -129,8 +129,8 @@ fn first_in_use(
 }
 
 /// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
-/// still has a lease on messages that retention has deleted. The dropped partition's cursors and other per-group rows
-/// remain until [`super::maintenance`] deletes them.
+/// still has a lease on messages that retention has deleted. The consumer groups' rows for a dropped partition, such as
+/// their cursors, remain until [`super::maintenance`] deletes them.
 fn drop_empty(tables: &Tables, groups: &[Subscription], partition: &Partition) {
     let now = clock::now();
     let is_leased = |group: &Subscription| {

@@ -25,10 +25,10 @@ pub enum Target {
     Time(i64),
 }
 
-/// Moves a consumer group to another position in all partitions of the queue, or only in the partition `only`. In each
-/// partition in which the group is moved, ends the group's leases, and resets the delivery counts and failure counts of
-/// its messages. Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors in the order of
-/// the partitions' primary keys, but leaves partitions that consumers process in parallel until last.
+/// Moves a consumer group to another position in all partitions of the queue, or in one if the argument `only` is set.
+/// In each affected partition, ends the group's leases, and resets its counts of delivery attempts and failures.
+/// Creates the group if it does not exist. To avoid deadlocks, locks the group's cursors in the order of the
+/// partitions' primary keys, but leaves partitions that consumers process in parallel until last.
 ///
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
@@ -60,8 +60,8 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     moved
 }
 
-/// Returns the sorted primary keys of the queue's partitions whose creation has committed. Marks partitions that are
-/// still being created, so that the group's pops look for messages there later.
+/// Returns the sorted primary keys of the queue's partitions whose creation has committed. For each partition that is
+/// still being created, adds a delivery hint, which tells the group's pops to look for messages in it.
 fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) -> Vec<i64> {
     let (mut pids, mut after) = (Vec::new(), 0);
     loop {
@@ -152,7 +152,7 @@ fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRan
 fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
     let mut parallel = Vec::new();
     for &pid in pids {
-        // Lock the cursor first, because a concurrent pop may be opening the partition to several consumers at once.
+        // Lock the group's cursor first, because a concurrent pop may be turning the partition into a parallel one.
         let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
         if parallel_cursor::newest(tables, group.gid, pid).is_some() {
             if let LockedCursor::Missing = locked {
@@ -200,7 +200,7 @@ fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: 
 pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
-        // Do not lock a queue in which the group does not exist.
+        // Skip queues to which the group is not subscribed, because `set_start` takes a lock for each queue.
         if subscription::find(tables, queue.qid, group_name).is_some() {
             changed += i64::from(set_start(tables, &queue, group_name, start_at));
         }

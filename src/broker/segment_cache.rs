@@ -1,6 +1,6 @@
 //! Caches segments (table rows of consecutive messages) that a pop has delivered only in part, so that this backend's
 //! next pop does not read and decompress them again. After a rollback, [`clear`] must empty the cache. A stale cache
-//! could deliver rolled-back messages, because a new segment can have the same offsets and time as a rolled-back one.
+//! could deliver rolled-back messages, because a new segment can have the same cache key as a rolled-back one.
 
 use crate::error::Result;
 use crate::tables::segment::{Head, Stored};
@@ -56,9 +56,9 @@ impl ClaimedSegment {
         }
     }
 
-    /// Finds the messages from the offset `from` to `upto` that fit into `limit` bytes. Returns the offset of the last
-    /// message that fits, and the total size of the messages up to this one. If `first_always_fits` is true, the first
-    /// message may exceed the limit.
+    /// Finds how many messages at the offsets `from..=upto` fit into `limit` bytes. Returns the offset of the last
+    /// message within the byte limit, and the total size of the messages that fit. If `first_always_fits` is true, the
+    /// first message is included even if it exceeds the byte limit.
     pub fn fitting(&self, from: i64, upto: i64, limit: usize, first_always_fits: bool) -> Result<(i64, usize)> {
         let first = self.base.max(from);
         let walk = |size_of: &dyn Fn(usize) -> Result<usize>| {
@@ -82,7 +82,7 @@ impl ClaimedSegment {
     }
 }
 
-/// Number of bytes that the ids of a message count towards a pop's byte limit.
+/// Fixed number of bytes added to each message's size to account for its ids, when a pop limits the bytes it returns.
 const ID_BYTES: usize = 64;
 
 /// Returns a message's size as counted for a pop's byte limit: payload, headers, transaction id, producer and ids.
@@ -124,8 +124,8 @@ pub fn single(stored: &Stored, offset: i64) -> Result<ClaimedSegment> {
     Ok(ClaimedSegment { base: offset, end: offset, created_at: stored.created_at, content: Content::Decoded(frames) })
 }
 
-/// Calls `visit` with each message from `first` to `last`. If the segment also contains messages after `last`, caches
-/// the segment, because the next pop needs these messages.
+/// Calls `visit` with the segment's messages at the offsets `first..=last`. Caches a segment that extends beyond the
+/// offset `last`, because the next pop needs its remaining messages.
 pub fn each_frame(
     pid: i64,
     segment: &ClaimedSegment,

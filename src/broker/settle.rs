@@ -1,5 +1,5 @@
-//! Applies acknowledgments: finds the acknowledged messages, and updates the group's cursor. The cursor and any dead
-//! letter are written in the same transaction.
+//! Applies acknowledgments: finds the acknowledged messages, and updates the consumer group's cursor (its position in
+//! the partition). A failed message's dead letter is written in the transaction that moves the group past it.
 
 pub mod parallel;
 
@@ -60,8 +60,8 @@ pub fn partition_of(tables: &Tables, tenant: u128, partition_id: u128) -> Result
 }
 
 /// Applies acknowledgments that are for the same partition, group and lease id. `lease` is `None` if the client has
-/// sent no lease id. Returns `CorruptSegment` if a segment is damaged. Only damaged data makes the call fail; other
-/// problems become error texts in the results.
+/// sent no lease id. Returns `CorruptSegment` if a segment is damaged. Problems other than damaged data, such as an
+/// expired lease, are reported in the result of each acknowledgment, and not as `Err`.
 pub fn acks(
     tables: &Tables,
     tenant: u128,
@@ -115,8 +115,8 @@ pub fn acks_of_reached(
     });
     let delay = first_failure.min().and_then(|(_, delay)| delay);
     consumer.settle(cursor, lease, &items, delay, Some(&span), |offset| {
-        // The dead letter gets the error text of the failed message or, if the message has none, the first error text
-        // in the request.
+        // A dead letter gets the error text from its message's acknowledgment or, if that has none, from the first
+        // acknowledgment that has one.
         let at = items.iter().position(|i| i.position == Position::Offset(offset) && i.status != Status::Completed);
         let own = at.and_then(|i| acks.get(i));
         let text = own.and_then(|a| a.error).or_else(|| acks.iter().find_map(|a| a.error));
@@ -142,7 +142,7 @@ pub fn refused(why: &'static str) -> AckResult {
 #[derive(Clone)]
 pub enum Reached {
     Held(Box<Held>),
-    /// Several consumers work on the partition at once, so each locks its leased messages, not the group's cursor.
+    /// In a parallel partition, each consumer locks only its leased messages, and not the consumer group's cursor.
     Parallel(Box<(Partition, Queue, Subscription)>),
     Refused(&'static str),
 }
@@ -183,7 +183,7 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         let item = Acknowledgment { position: Position::Offset(end), status: Status::Completed };
         consumer.settle(held.cursor, Some(lease), &[item], None, None, |_| Reported::default())?;
     }
-    // If no cursor had the lease, its partition may have been opened to several consumers at once since the pop.
+    // Also look for the lease in parallel partitions, because an ordered one may have become parallel since the pop.
     if completed == 0 || leased_from == LeasedFrom::Any {
         completed += parallel::complete_lease(tables, tenant, lease)?;
     }
@@ -208,7 +208,7 @@ pub fn held(tables: &Tables, tenant: u128, lease: u128, gid: i64, pid: i64) -> R
     if is_parallel(&queue, &partition, &group) && parallel_cursor::newest(tables, gid, pid).is_some() {
         return Ok(None);
     }
-    // Do not lock the cursor for a lease that has ended, because the lock would keep other consumers from popping.
+    // Do not lock the group's cursor if the lease has ended, because the lock would keep other consumers from popping.
     let has_ended = |cursor: &Cursor| cursor.live_lease(clock::now()).is_none_or(|live| live.id != lease);
     let LockedCursor::Held(cursor) = cursor::lock_unless(tables, gid, pid, IfLocked::Wait, has_ended) else {
         return Ok(None);
@@ -228,8 +228,8 @@ struct Reported {
     code: Option<String>,
 }
 
-/// Maximum pause after a failure, in milliseconds: a hundred years. The pause before a retry doubles with each failure,
-/// so its end time could overflow without a limit.
+/// Maximum delay before a failed message is retried, in milliseconds: a hundred years. The retry delay doubles with
+/// each failure, so the timestamp of the retry could overflow without a limit.
 const MAX_PAUSE: i64 = 100 * 365 * 86_400_000;
 
 /// A consumer group that acknowledges messages of a partition.
@@ -301,8 +301,8 @@ impl Consumer<'_> {
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
         if before.hinted_at().is_some() && cursor.lease.is_none() {
-            // Wake one consumer, because only one can lease the partition. If a retry is due later, wake all consumers
-            // so that each learns its time, because any of them may be busy by then.
+            // Wake one waiting consumer, because only one can lease the partition. For a delayed retry, wake all
+            // consumers to tell them when it is due, because a single consumer might be busy at that time.
             let consumers = if cursor.not_before.is_some() { usize::MAX } else { 1 };
             transaction::wake_some_consumers(self.queue.qid, consumers);
         }
@@ -313,8 +313,8 @@ impl Consumer<'_> {
     /// the number of failures of the message.
     fn pause(&self, retries: &retry::RetryTiming, failures: i32, now: i64) -> Option<i64> {
         let random = || {
-            // Put the process id into the random seed, so that sessions that fail at the same time get different
-            // pauses.
+            // Put the process id into the random seed, so that messages that fail at the same time in different
+            // sessions get different retry delays.
             let seed = format!("{now} {} {} {}", self.group.gid, self.partition.pid, std::process::id());
             (transaction_hash(&seed) >> 11) as f64 / (1u64 << 53) as f64
         };
@@ -322,8 +322,8 @@ impl Consumer<'_> {
         (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
     }
 
-    /// Finds the offsets of the acknowledged messages. Searches the lease first, and then the whole partition, to
-    /// recognise messages that the group is already done with.
+    /// Finds the offsets of the acknowledged messages. Searches the leased messages first, and then the whole
+    /// partition, to recognise messages that the group is already done with.
     fn resolve(&self, cursor: &Cursor, span: &Span<'_>, acks: &[Ack<'_>]) -> Result<Vec<Position>> {
         let after = span.committed;
         acks.iter()
@@ -333,8 +333,8 @@ impl Consumer<'_> {
                 }
                 let found = find_message::find(self.tables, self.partition.pid, ack.transaction_id)?;
                 // Without a lease, the group may acknowledge any message after its cursor. With a lease, the group may
-                // not acknowledge messages beyond the leased ones. A group that skips to the newest message of each
-                // partition may also acknowledge the skipped ones.
+                // not acknowledge messages beyond the leased ones. With conflation (only a partition's newest message
+                // is delivered), the group may also acknowledge the older, skipped messages.
                 let free = if cursor.lease.is_none() { i64::MAX } else { after };
                 let above = found.iter().map(|f| f.offset).find(|&o| o > cursor.committed && o <= free);
                 let below = found.iter().map(|f| f.offset).find(|&o| o <= cursor.committed);
@@ -344,7 +344,7 @@ impl Consumer<'_> {
     }
 }
 
-/// Two maps to a leased message's offset: from its id, and from the hash of the name that its producer gave it.
+/// Two maps for finding a leased message's offset: by message id, and by the hash of its deduplication key.
 type SpanMap = (HashMap<u128, i64>, HashMap<u64, Vec<i64>>);
 
 /// The stored messages of a lease, prepared for finding the message that an acknowledgment names.
@@ -418,8 +418,8 @@ impl<'s> Span<'s> {
         self.segments.iter().find(|(_, s, _, _)| (s.base..=s.end()).contains(&offset))
     }
 
-    /// Returns the message at `offset` and the time when it was stored. Returns `None` if the offset is outside the
-    /// rows that store the lease's messages.
+    /// Returns the message at `offset` and the time when it was stored. Returns `None` if none of the segments that
+    /// store the leased messages contains `offset`.
     fn message(&self, offset: i64) -> Result<Option<Found>> {
         let Some((base, stored, _, cell)) = self.at(offset) else { return Ok(None) };
         let frame = match cell.get() {
@@ -448,7 +448,7 @@ impl<'s> Span<'s> {
     }
 }
 
-/// Returns whether the cursor's lease contains a message with this transaction id.
+/// Returns whether the consumer group's lease in a partition contains a message with this transaction id.
 pub fn in_span(tables: &Tables, cursor: &Cursor, group: &Subscription, transaction_id: &str) -> Result<bool> {
     let Some(lease) = &cursor.lease else { return Ok(false) };
     let after = delivered_after(cursor, group);
@@ -461,8 +461,8 @@ pub fn in_span(tables: &Tables, cursor: &Cursor, group: &Subscription, transacti
         && find_message::find(tables, cursor.pid, transaction_id)?.iter().any(|f| superseded.contains(&f.offset)))
 }
 
-/// Returns the offset just before the first message that was delivered under the cursor's lease. If the group skips to
-/// the newest message of each partition, a lease also covers the skipped, undelivered messages.
+/// Returns the offset just before the first message that was delivered under the group's current lease. With conflation
+/// (only a partition's newest message is delivered), a lease also covers the older, skipped messages.
 fn delivered_after(cursor: &Cursor, group: &Subscription) -> i64 {
     match &cursor.lease {
         Some(lease) if group.conflation => cursor.committed.max(lease.batch_end - 1),
@@ -470,7 +470,7 @@ fn delivered_after(cursor: &Cursor, group: &Subscription) -> i64 {
     }
 }
 
-/// Reads the segments that contain the messages after the offset `committed`, up to the offset `end`.
+/// Reads the segments that contain a partition's messages at the offsets `committed + 1..=end`.
 fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<Vec<Stored>> {
     let mut stored: Vec<Stored> = Vec::new();
     if end > committed {
@@ -485,8 +485,8 @@ fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<
             })?;
             Ok::<_, Error>(stored.last().is_some_and(|last| last.end() >= from))
         };
-        // If the cache knows which table row contains the offset `from`, start reading directly at that row. Search by
-        // offset if the row is not cached, or was deleted after it was cached.
+        // If the segment with the first leased message is cached, read it by its exact start offset. Search the table
+        // for the first leased message if its segment is not cached, or was deleted after it was cached.
         let found = match segment_cache::base_of(pid, from) {
             Some(base) => walk(base)?,
             None => false,

@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds.
-/// Without an age limit, old messages could look new after PostgreSQL's XIDs wrap around. XIDs do not wrap around
-/// within 24 hours.
+/// Messages appended over 24 hours before the client's last snapshot never count as new, because their XIDs could look
+/// recent after a wraparound. XIDs do not wrap around within 24 hours.
 const MAX_TRANSACTION_TIME: i64 = 24 * 3600 * 1_000_000;
 
 /// The newest messages that were committed since the previous call of [`committed_since`].
@@ -20,13 +20,13 @@ pub struct NewMessages {
     pub addresses: Vec<(u128, i64)>,
     /// Number of new messages that were left out of `addresses` because of `max_rows`.
     pub skipped: i64,
-    /// A snapshot that says which transactions have ended so far. Pass this value as `before` to the next call of
-    /// [`committed_since`].
+    /// A snapshot of the transactions that have ended so far, which the caller passes to its next call of
+    /// [`committed_since`] to get only newer messages.
     pub seen: SeenTransactions,
 }
 
-/// Finds the messages of a queue or partition that were committed after the snapshot `before`. Returns only the newest
-/// `max_rows` messages. If `before` is `None`, returns the newest messages, no matter when they were committed.
+/// Returns the newest messages of a queue or partition, at most `max_rows` of them. If the caller passes a snapshot
+/// from an earlier call, returns only messages that were committed after that snapshot.
 pub fn committed_since(
     tables: &Tables,
     queue: &Queue,
@@ -41,8 +41,8 @@ pub fn committed_since(
         return NewMessages { addresses: Vec::new(), skipped: 0, seen: before.clone() };
     }
     let mut found = 0;
-    // A heap of the newest rows of stored messages, with the oldest of them on top. Each row has at least one message,
-    // so the newest `max_rows` messages are in at most `max_rows` rows.
+    // Collect the newest segments (table rows of messages) in a heap that evicts the oldest one first. Keeping
+    // `max_rows` segments is enough to return `max_rows` messages, because no segment is empty.
     let mut newest = BinaryHeap::new();
     let mut read = |partition: &Partition| {
         let mut in_partition = 0;

@@ -1,9 +1,9 @@
 //! Timers: scheduled messages, which clients push now, and which are stored in their queue later.
 //!
-//! A timer is a row of `queen.timer` with one scheduled message. The queue does not contain the message before it is
-//! due, so a timer delays neither other messages nor retention. When the message is due, one transaction appends it to
-//! the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers, sidecars,
-//! `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their queues.
+//! A timer is a row of `queen.timer` with one scheduled message. A scheduled message stays outside its queue until it
+//! is due, so a timer delays neither other messages nor retention. When a scheduled message is due, one transaction
+//! appends it to the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers,
+//! sidecars, `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their queues.
 
 use crate::broker::append::append;
 use crate::broker::encryption::{self, Opener};
@@ -28,7 +28,7 @@ use std::time::Duration;
 
 /// Maximum number of due scheduled messages that one transaction appends to their queues.
 const MAX_BATCH: usize = 1000;
-/// Maximum total size of the payloads that one transaction stores, in bytes.
+/// Maximum total payload size of the scheduled messages that one transaction appends to their queues, in bytes.
 const MAX_BATCH_BYTES: i64 = 4 << 20;
 /// Maximum time to wait for a partition's lock before postponing its scheduled messages.
 const PARTITION_WAIT: Duration = Duration::from_millis(50);
@@ -42,16 +42,16 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// grows with the timer's lateness: a timer that is 5 seconds late is retried after 5 seconds.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
-/// Minimum time between two searches from the beginning of the index of due times, in microseconds. The interval grows
-/// if the searches take long, so that they use at most a twentieth of a session's time.
+/// Minimum time between two searches for due timers that start at the beginning of the index, in microseconds. Slow
+/// full searches for due timers run less often, so that they use at most 5% of a session's time.
 const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
 
 thread_local! {
-    /// Where in the index of due times this session's next search starts, and when to search from the beginning again.
+    /// The earliest due time that this session's next search for timers covers, and the time of its next full search.
     ///
     /// Most searches for due timers skip the beginning of the index, where deleted rows pile up while an old snapshot
-    /// blocks VACUUM. An occasional search from the beginning finds timers that were committed after earlier searches
-    /// had passed their due time.
+    /// blocks VACUUM. An occasional full search is needed, because a slow transaction can commit a timer whose due time
+    /// lies in the skipped part of the index.
     static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -63,8 +63,8 @@ pub struct Scheduled {
     pub replaced: bool,
 }
 
-/// Schedules a message. The `key` by which clients can replace or cancel the message defaults to the message id. If the
-/// time `deliver_at` has passed, the message is due now. The caller has checked the fields of `push`.
+/// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message
+/// id. If `deliver_at` is in the past, the message is due now. The caller must validate the argument `push`.
 ///
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
@@ -115,18 +115,18 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
 pub struct Applied {
     pub queue: String,
     pub key: String,
-    /// The transaction id that names the message. If there was no message to cancel, echoes the client's value.
+    /// The scheduled message's deduplication key, or the one in the request if a cancellation has found no message.
     pub transaction_id: Option<String>,
     /// The scheduled message, or `None` if the operation cancels a message.
     pub scheduled: Option<Scheduled>,
-    /// Whether a scheduled message with this key existed before the operation.
+    /// Whether the operation has replaced or cancelled an existing scheduled message.
     pub existed: bool,
 }
 
 /// Schedules and cancels messages. Returns the results in the order of the operations.
 ///
 /// # Errors
-/// Returns `TimersBadRequest` if an operation is invalid, and the errors of [`schedule`].
+/// Returns `TimersBadRequest` if an operation is invalid, and passes on the other errors of [`schedule`].
 pub fn apply(
     tables: &Tables,
     tenant: u128,
@@ -135,7 +135,7 @@ pub fn apply(
     interface: Interface,
 ) -> Result<Vec<Applied>> {
     let mut operations: Vec<_> = operations.into_iter().enumerate().collect();
-    // Sort the operations by queue and key, because all transactions must lock timers in the same order to avoid
+    // Sort the operations by queue and timer key, because all transactions must lock timers in the same order to avoid
     // deadlocks.
     operations.sort_unstable_by(|(_, a), (_, b)| (&a.queue, &a.key).cmp(&(&b.queue, &b.key)));
     let mut results = Vec::with_capacity(operations.len());
@@ -198,11 +198,11 @@ fn apply_one(
 }
 
 /// Appends a batch of due scheduled messages to their queues, in the caller's transaction. If `tenant` is `None`,
-/// stores messages of all tenants. Returns how long the caller should wait before the next call, which is zero if more
-/// messages may be due now.
+/// handles the timers of all tenants. Returns how long the caller should wait before the next call, which is zero if
+/// more messages may be due now.
 ///
-/// Only one session at a time stores scheduled messages, so that each partition gets its messages in the order of their
-/// due times. Each tenant gets an equal share of a batch, so that one busy tenant does not delay the others.
+/// Only one session at a time appends scheduled messages, so that each partition gets its messages in the order of
+/// their due times. Tenants get equal shares of each batch of timers, so that a busy tenant does not delay the others.
 pub fn fire(tenant: Option<u128>) -> Duration {
     if !settings::fire_timers() {
         return MAX_INTERVAL;
@@ -212,7 +212,7 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     }
     let now = clock::now();
     let (mut from, mut full_search_at) = SEARCH_FROM.get();
-    // The current time is before `from` if the computer's clock was set back.
+    // Also search all timers if the system clock was set back, because a partial search would start in the future.
     let is_full_search = now < from || now >= full_search_at;
     if is_full_search {
         from = i64::MIN;
@@ -242,9 +242,9 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     Duration::from_micros((next - now) as u64).min(longest)
 }
 
-/// Stores the messages of `timers`, which are sorted by destination. After a failure, retries each partition
-/// separately, so that a locked or damaged partition does not delay the others. Postpones all messages of a partition
-/// if one of them cannot be stored.
+/// Appends the messages of `timers`, which must be sorted by target partition, to their queues. If the batch of timers
+/// fails, retries each partition separately, so that a locked or damaged partition does not delay the others. If one
+/// scheduled message cannot be appended, postpones all of the batch's timers for the same partition.
 fn store_or_postpone(timers: &[Timer]) {
     let Err(problem) = store(timers) else { return };
     let mut partitions = timers.chunk_by(|a, b| a.destination() == b.destination()).peekable();

@@ -31,7 +31,7 @@ pub enum Done {
         dlq: bool,
     },
     Timer {
-        /// Index in the request's list of messages to schedule or cancel.
+        /// Index of this operation among the request's operations that schedule or cancel messages.
         position: usize,
         applied: Applied,
     },
@@ -139,9 +139,9 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
     Undone { reason: "ack_rejected", error }
 }
 
-/// Finds the lease for an acknowledgment without a lease id. Prefers the group's current lease on the partition, if
-/// `required_leases` contains it. If the request lists no leases, only an acknowledgment of success may use the group's
-/// current lease. As a last resort, if the whole request lists only one distinct lease id, returns that id.
+/// Guesses the lease id for an acknowledgment that has none. The first choice is the consumer group's current lease on
+/// the partition, if the client has listed it in `required_leases`, or has listed no leases and reports success. The
+/// fallback for a missing lease id is the id in `required_leases`, if that list has exactly one distinct id.
 fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();
@@ -151,8 +151,8 @@ fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[
         cursor.live_lease(clock::now()).map(|lease| id::format(lease.id))
     };
     if let Some(current) = current() {
-        // If the request lists no leases, the group's current lease may belong to another consumer. Never mark a
-        // message as failed while another consumer has leased it, because that consumer may still succeed.
+        // Do not apply a nack to a lease that the client has not named, because the lease may belong to another
+        // consumer, which may still process the message successfully.
         let may_be_meant = required_leases.is_empty() && item.status == Status::Completed;
         if may_be_meant || required_leases.contains(&current) {
             return Some(current);

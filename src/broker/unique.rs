@@ -1,4 +1,4 @@
-//! Detects duplicates for pushes with the argument `unique_until`.
+//! Implements the push option `unique_until`, which drops duplicates until the original is delivered or settled.
 
 use crate::broker::find_message::{self, Found};
 use crate::broker::message::UniqueUntil;
@@ -15,7 +15,7 @@ use crate::tables::subscription::{self, Subscription};
 use crate::tables::transaction_id;
 use queen_core::segment::transaction_hash;
 
-/// The state of a message for one consumer group.
+/// How far one consumer group has got with processing a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Waiting,
@@ -27,17 +27,17 @@ enum Progress {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
-    /// The caller has not locked the partition, so the result of [`original`] may be outdated when the transaction
-    /// commits.
+    /// The duplicate check runs without the partition's lock, so its result may be outdated when the pushing
+    /// transaction commits.
     Push,
-    /// The caller has locked the partition, and stores the pushed message unless [`original`] shows it is a duplicate.
+    /// The duplicate check runs under the partition's lock, just before the pushed message is stored.
     Append {
-        /// Whether the transaction is committing.
+        /// Whether the duplicate check runs during the commit of the pushing transaction.
         commits: bool,
     },
 }
 
-/// Returns the stored message that a push with the transaction id `wanted` would duplicate, if any.
+/// Returns the stored message, if any, that makes a new push with the same deduplication key a duplicate.
 pub fn original(
     tables: &Tables,
     queue: &Queue,
@@ -55,15 +55,15 @@ pub fn original(
         };
         let mut all = search(false)?;
         let is_started = |all: &[Progress]| all.iter().any(|&one| one != Progress::Waiting);
-        // If this push is dropped as a duplicate, the consumer of the original must see this transaction's changes.
-        // Therefore keep consumers from popping a still undelivered original until this transaction commits.
+        // Keep consumers from popping the original message until the transaction that pushes a duplicate commits,
+        // because the duplicate is dropped, so the original's consumer must see the data that this transaction wrote.
         if until == UniqueUntil::Started && caller == (Caller::Append { commits: true }) && !is_started(&all) {
             all = search(true)?;
         }
         let is_settled = !all.is_empty() && all.iter().all(|&one| one == Progress::Settled);
         if is_settled && caller != Caller::Push {
-            // All groups are done with the message, so remove it from the lookup table for duplicates, which would get
-            // slow when producers reuse an id often.
+            // All consumer groups have settled the message, so remove it from the deduplication table, where lookups
+            // would get slow if producers reuse a deduplication key often.
             transaction_id::delete(tables, partition.pid, transaction_hash(wanted), message.offset);
         }
         if !is_settled && (until == UniqueUntil::Settled || !is_started(&all)) {
@@ -73,9 +73,9 @@ pub fn original(
     Ok(None)
 }
 
-/// Returns the state of the message at `offset` for this group. Returns `None` if the group may never get the message,
-/// because it pops only by partition name and has not named this partition yet. If `hold` is true, the group gets no
-/// more messages of the partition until this transaction ends.
+/// Returns how far a consumer group has got with the message at `offset`. Returns `None` if the group may never get the
+/// message, because its consumers pop only from partitions that they name, and have never named this one. If `hold` is
+/// true, takes a lock that keeps the group from popping from the partition until this transaction ends.
 fn progress(
     tables: &Tables,
     queue: &Queue,
@@ -102,7 +102,7 @@ fn progress(
         match cursor::lock_newest(tables, gid, pid, IfLocked::Skip) {
             LockedCursor::Held(cursor) => Some(*cursor),
             LockedCursor::Missing => None,
-            // Another transaction may have given the message to a consumer.
+            // The transaction that has locked the consumer group's cursor may be delivering the message right now.
             LockedCursor::Busy => return Ok(Some(Progress::Started)),
         }
     } else {

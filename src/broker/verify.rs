@@ -12,13 +12,13 @@ use crate::tables::{cursor, partition, queue, subscription};
 
 pub struct Problem {
     pub partition_id: Option<u128>,
-    /// First offset of the segment that has the problem, or `None` if the problem is not in a segment.
+    /// First message offset of the affected segment (row of stored messages), or `None` if no segment is affected.
     pub base: Option<i64>,
     pub text: String,
 }
 
-/// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages. Calls `report`
-/// for each problem.
+/// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
+/// problem to the callback `report`.
 pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
     let opener = Opener::new();
     for queue in queue::of_tenant(tables, tenant)? {
@@ -48,7 +48,7 @@ fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
 }
 
 /// Checks each segment (row of stored messages) of a partition, and checks that no offsets are missing between them.
-/// Calls `report` for each problem, with the first offset of the affected segment.
+/// Passes each problem to the callback `report`, with the offset of the first message in the affected segment.
 fn check_segments(
     tables: &Tables,
     pid: i64,
@@ -60,8 +60,8 @@ fn check_segments(
     segment::walk_all(tables, pid, |segment| {
         let base = Some(segment.base);
         if segment.base > expected {
-            // Check a gap in the offsets again before reporting it, because segments may have been deleted or committed
-            // during the scan.
+            // Check a gap in the message offsets again before reporting it, because other transactions may have deleted
+            // or committed messages while the partition was being read.
             let mut next = expected.max(segment::trimmed(tables, pid) + 1);
             segment::walk(tables, pid, next, segment.base - 1, |missed| {
                 next = missed.end() + 1;
@@ -128,8 +128,8 @@ fn check_cursor(tables: &Tables, gid: i64, pid: i64, report: &mut dyn FnMut(Opti
     }
     let Some(cursor) = cursor::newest(tables, gid, pid) else { return };
     let delivered = cursor.lease.as_ref().map_or(cursor.committed, |lease| lease.batch_end.max(cursor.committed));
-    // Read the partition's last offset after reading the cursor, because other transactions may append messages and
-    // move the cursor in the meantime.
+    // Read the partition's last offset after reading the consumer group's cursor, because other transactions may append
+    // messages and move the cursor in the meantime.
     let mut end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
     if delivered > end {
         // Read the partition's last offset again, because a read can miss the newest messages if other transactions

@@ -35,11 +35,11 @@ pub const POP_BYTES: usize = 64 << 20;
 pub struct ClaimRequest {
     pub messages: i64,
     pub bytes: usize,
-    /// Whether `bytes` is a strict limit, which only the pop's first message may exceed. If `exact_bytes` is false, the
-    /// messages from the last table row that the pop reads may exceed `bytes`.
+    /// Whether the field `bytes` is a strict size limit, which only the pop's first message may exceed. If
+    /// `exact_bytes` is false, the messages of the last segment that the pop reads may take it over its size limit.
     pub exact_bytes: bool,
     pub has_messages: bool,
-    /// Whether the pop has left a message in the queue because the message exceeds the limit `bytes`.
+    /// Whether the pop has left a message in the queue because the message would exceed the pop's size limit.
     pub is_full: Cell<bool>,
     /// Length of the lease in seconds, or `None` for the queue's `leaseTime`.
     pub lease_seconds: Option<i32>,
@@ -92,8 +92,8 @@ pub struct Batch {
     pub attempt: i32,
     /// How often the first message of the batch has failed. Only the first message of a batch can have failed before.
     pub failures: i32,
-    /// How often consumers have handed back the batch's first message without reporting a failure. Handing back is
-    /// counted only in partitions that are consumed in parallel.
+    /// How many times consumers have returned the batch's first message to the queue without reporting a failure. The
+    /// field `deferrals` is 0 unless the partition is consumed in parallel.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
     /// Uncompressed size of the table rows that contain the claimed messages, in bytes.
@@ -109,24 +109,24 @@ pub enum Claim {
         /// Whether later pops must return to the partition, because it may have more messages for the group.
         may_have_more: bool,
     },
-    /// The group can get no messages before this time, because of a lease, a pause or a delay.
+    /// The group gets no messages from the partition before this time, because of a lease, a pause or a delay.
     NotBefore(i64),
-    /// The group has finished all messages of the partition, up to this offset.
+    /// The consumer group has finished all of the partition's messages, the last of which has this offset.
     Empty(i64),
     Busy,
 }
 
 #[derive(Clone, Copy)]
 pub enum FoundBy<'a> {
-    /// The pop has followed a delivery hint, a row that says that the partition may have messages. If the pop claims
-    /// none, the caller of [`claim`] decides whether later pops return to the partition.
+    /// The pop has followed a delivery hint, a row that says that the partition may have messages. If the pop claims no
+    /// messages, the caller of [`claim`] decides whether to keep the partition's delivery hint.
     Hint(&'a DueHint, IfLeased),
     /// The client has named the partition, or the pop is checking all partitions of the queue.
     NameOrSweep,
 }
 
 /// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the table row with
-/// the first message to deliver is damaged. Writes nothing if it returns an error.
+/// the first message to deliver is damaged. A claim that returns an error writes nothing to the database.
 pub fn claim(
     tables: &Tables,
     queue: &Queue,
@@ -169,11 +169,11 @@ pub fn claim(
 }
 
 /// Moves a group's cursor past the messages that retention has deleted, and returns whether it wrote the cursor. Call
-/// this function before deleting the hint that leads pops to the partition. A push points pops to a partition only if
-/// the group has caught up there, so a cursor that lags would make them miss a concurrent push.
+/// this function before deleting the partition's delivery hint. A push writes a delivery hint only for groups whose
+/// cursor is at the partition's end, so a group whose cursor lags would miss a concurrent push.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
-    // If the group has no stored cursor yet, write the cursor.
+    // If retention has deleted messages, also write a consumer group's cursor that exists only in memory so far.
     let behind = cursor.committed < trimmed || (missing && trimmed >= 0 && cursor.committed == trimmed);
     if behind {
         cursor.committed = trimmed;
@@ -200,8 +200,8 @@ impl Claiming<'_> {
         if let Some(time) = cursor.busy_until(now) {
             return Ok(Claim::NotBefore(time));
         }
-        // Do not redeliver messages that this transaction has leased, because it can still acknowledge them after the
-        // lease has expired: it holds the lock on the group's cursor.
+        // Do not redeliver messages that this transaction has leased: it holds the lock on the consumer group's cursor,
+        // so it can acknowledge them even after the lease has expired.
         if cursor.is_own_lease() {
             return Ok(Claim::Busy);
         }
@@ -226,7 +226,7 @@ impl Claiming<'_> {
             None
         } else {
             let seconds = request.lease_seconds.unwrap_or(queue.options.lease_time);
-            // Move the cursor to just before the first leased message, past any messages that retention has deleted.
+            // Move the group's cursor to just before the first leased message, past any that retention has deleted.
             cursor.committed = leased_after;
             let expires_at = now + i64::from(seconds) * 1_000_000;
             let id = request.lease(group.gid, partition.pid, now);
@@ -259,8 +259,8 @@ impl Claiming<'_> {
         })))
     }
 
-    /// Finds the messages after the cursor that can be delivered now. Turns undeliverable messages into dead letters,
-    /// and moves `cursor` past them in memory.
+    /// Finds the messages after the consumer group's cursor that can be delivered now. Turns undeliverable messages
+    /// into dead letters, and moves the group's cursor past them without storing it.
     fn deliverable(&self, cursor: &mut Cursor, filed: &mut FiledCount, now: i64) -> Result<Deliverable> {
         let Claiming { tables, queue, partition, group, request, .. } = *self;
         let trimmed = segment::trimmed(tables, partition.pid);
@@ -290,7 +290,7 @@ impl Claiming<'_> {
         }
     }
 
-    /// Stores the cursor after a pop has created dead letters, but delivered no messages.
+    /// Stores the consumer group's cursor after a pop has created dead letters, but delivered no messages.
     fn write_without_batch(&self, cursor: &mut Cursor, nothing: &Claim) {
         let hinted_at = cursor.hinted_at();
         cursor.lease = None;
@@ -310,10 +310,10 @@ struct PartitionReader<'a> {
     pid: i64,
     /// Offset of the first stored message that the group still has to process.
     from: i64,
-    /// The highest offset that retention has deleted.
+    /// Offset of the partition's last message that retention has deleted.
     trimmed: i64,
     now: i64,
-    /// The queue's delay for new messages, in microseconds.
+    /// Time for which the queue holds back each new message before delivering it, in microseconds.
     delay: i64,
 }
 
@@ -323,8 +323,8 @@ struct Messages {
     /// First offset of the messages to deliver.
     first: i64,
     last: i64,
-    /// The lease covers all messages after this offset, up to `last`. If the group gets only a partition's newest
-    /// message, the lease also covers the skipped older ones.
+    /// The offset just before the first message that the pop's lease covers. If the group gets only a partition's
+    /// newest message, the lease also covers the skipped older ones.
     leased_after: i64,
     /// Time at which the oldest leased message was stored.
     written_at: i64,
@@ -338,22 +338,22 @@ enum Deliverable {
 }
 
 impl PartitionReader<'_> {
-    /// Reads the partition's messages in order, one table row at a time, until there are enough for the request.
+    /// Reads the partition's messages in order, one segment at a time, until the pop has enough.
     fn in_order(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, trimmed, now, delay } = *self;
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let mut bytes = 0;
         let mut later = None;
         let mut cut = i64::MAX;
-        // If the row with the first message is cached, start at that row's first offset, which saves two index scans.
+        // If the first segment to deliver is cached, start reading at its first offset, which saves two index scans.
         let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
         segment::walk_heads(tables, pid, start, from.saturating_add(request.messages - 1), |head, load| {
-            // The cached offset can be too low if the extension was dropped and created again.
+            // Skip segments that the group has finished: the segment cache can be stale if the extension was recreated.
             if head.end < from {
                 return Ok(true);
             }
             let visible = head.created_at + delay;
-            // If the queue has no delay, deliver even messages dated in the future because the clock was set back.
+            // Without a delivery delay, ignore creation times, which can be in the future after a clock change.
             if delay > 0 && visible > now {
                 later = Some(visible);
                 return Ok(false);
@@ -386,7 +386,7 @@ impl PartitionReader<'_> {
                     bytes += if request.exact_bytes { segment.counted_bytes(raw) } else { raw };
                     segments.push(segment);
                 }
-                // Deliver the messages that precede a damaged row, and let the next pop report the damage.
+                // Deliver the messages that precede a damaged segment, and let the next pop report the damage.
                 Err(e) if segments.is_empty() => return Err(e),
                 Err(_) => return Ok(false),
             }
@@ -395,7 +395,7 @@ impl PartitionReader<'_> {
         let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
             return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
         };
-        // The first row's messages may begin before the offset `from`, or after it if retention has deleted some.
+        // The first segment read may begin before the group's next offset, or after it if retention deleted messages.
         let first = from.max(oldest.base);
         let last = newest.end.min(first + request.messages - 1).min(cut);
         let written_at = oldest.created_at;
@@ -403,7 +403,7 @@ impl PartitionReader<'_> {
     }
 
     /// Reads only the partition's newest deliverable message, for a group that skips older ones (`conflation`). Offsets
-    /// are assigned in the order of commits, so no older message can appear later.
+    /// are assigned in commit order, so no message can later appear below the newest visible offset.
     fn newest(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, now, delay, .. } = *self;
         let tail = segment::tail(tables, pid, Visibility::CommittedNow);
@@ -416,7 +416,7 @@ impl PartitionReader<'_> {
             let is_delayed = tail.offset >= from;
             return Ok(if is_delayed { Deliverable::Later(oldest.created_at + delay) } else { Deliverable::Nothing });
         }
-        // Return nothing if retention has deleted the message since its offset was read.
+        // Return nothing if retention has just deleted the message that this pop was about to deliver.
         let Some(stored) = segment::holding(tables, pid, last) else { return Ok(Deliverable::Nothing) };
         let segment = segment_cache::single(&stored, last)?;
         let bytes = segment.check()?;

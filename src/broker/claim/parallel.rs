@@ -26,7 +26,7 @@ use queen_core::parallel::{Received, Writer};
 /// Time until pops retry a redelivery that failed because the stored messages are damaged, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 
-/// Claims the messages that a group can get now from a partition that several consumers can process at once.
+/// Claims new messages and due redeliveries of a parallel partition for a consumer group.
 pub(super) fn claim(claiming: &Claiming<'_>) -> Result<Claim> {
     let (gid, pid) = (claiming.group.gid, claiming.partition.pid);
     if !share(Creation::MoveParallelCursor(gid), IfLocked::Skip) {
@@ -49,8 +49,7 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     }
     let Some(mut pop) = ParallelPop::begin(claiming)? else { return Ok(Claim::Busy) };
     pop.request.messages = pop.request.messages.min(free);
-    // Choose randomly whether to deliver new messages or redeliveries first, so that neither kind has to wait for the
-    // other.
+    // Choose randomly whether new messages or redeliveries come first, so that neither kind starves the other.
     let is_new_first = pop.now & 1 == 0;
     for is_new in [is_new_first, !is_new_first] {
         if !pop.is_complete() {
@@ -60,13 +59,13 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     Ok(pop.end())
 }
 
-/// Maximum number of rows in which [`settle_unreceived`] records the waiting messages that precede a cancelled one. A
-/// consumer locks a whole row of the table `delivery` until its transaction ends, so this many can work at once.
+/// Maximum number of rows of the table `delivery` among which [`settle_unreceived`] divides the messages that wait
+/// before a cancelled message. Only one consumer at a time can lock a row, so more rows let more consumers work.
 const MAX_EARLIER_ROWS: i64 = 100;
 
-/// Marks the message at `offset` as finished before any consumer of the group has popped it. The group's cursor moves
-/// past earlier waiting messages, too, so they are recorded in the table `delivery`, where later pops find them.
-/// Returns `false` if the group has already popped the message.
+/// Marks the message at `offset` as finished before any consumer of the group has popped it. Records the unread
+/// messages before `offset` in the table `delivery`, so that pops still find them after the group's cursor has passed
+/// them. Returns `false` if the group has already popped the message.
 pub fn settle_unreceived(
     tables: &Tables,
     queue: &Queue,
@@ -110,7 +109,7 @@ struct ParallelPop<'a> {
     after: Received,
     /// Whether the group has no cursor in this partition yet.
     is_new: bool,
-    /// Old rows of the consumer group's cursor, which this pop deletes because it writes a new row.
+    /// The rows with earlier positions of the consumer group, which this pop deletes when it stores the new position.
     replaced: Vec<Tid>,
     batches: Vec<Batch>,
     filed: FiledCount,
@@ -122,8 +121,8 @@ struct ParallelPop<'a> {
 
 impl<'a> ParallelPop<'a> {
     /// Reads the group's cursor. If a transaction that popped messages was rolled back, makes these messages available
-    /// again. Returns `None` if the group has not read the partition in parallel yet, and another transaction has
-    /// locked its row in the table `cursor`.
+    /// again. Returns `None` if the group's position must first be copied from the table `cursor` to the table
+    /// `parallel_cursor`, but another transaction has locked the row to copy.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -162,7 +161,7 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // If a lease remains from when the partition allowed only one consumer at a time, move it from the group's
+        // If the partition was switched from ordered to parallel during a lease, move that lease from the group's
         // cursor to the table `delivery`.
         if let Some(cursor) = ordered
             && let Some(lease) = cursor.live_lease(now)
@@ -224,11 +223,11 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Move the group's cursor past messages that retention has deleted. A push points pops to a partition
-                // only if the group has caught up there, so a cursor that lags would make them miss the next push.
+                // Move the group's cursor past messages that retention has deleted. A push writes a delivery hint only
+                // for groups that have caught up, so a group whose cursor stayed behind would miss new messages.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
-            // Deliver the messages that precede a damaged row, and let the next pop report the damage.
+            // If the new messages are corrupt, still return the redeliveries, and let the next pop report the error.
             Err(_) if !self.batches.is_empty() => self.may_have_more = true,
             Err(e) => return Err(e),
         }
@@ -333,13 +332,13 @@ impl<'a> ParallelPop<'a> {
     fn end(mut self) -> Claim {
         let Claiming { tables, partition, group, .. } = *self.claiming;
         let has_taken = self.after.taken.iter().any(|taken| taken.row == self.after.row);
-        // Write a new group's cursor even if the pop found nothing, because without a cursor, later appends may not
-        // point the group's pops to this partition.
+        // Create the group's cursor even if the pop found nothing, because pushes may write no delivery hint for a
+        // group that has no cursor in the partition.
         if has_taken || self.is_new {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);
         }
-        // Read the partition's last offset only after writing the cursor, so that either this pop sees a concurrent
-        // push, or the push sees the new cursor and points later pops to its message (see `broker/delivery_hints.rs`).
+        // Write the group's cursor before checking for new messages, so that either this pop sees a concurrent push, or
+        // the push sees that the group has caught up and writes a delivery hint (see `broker/delivery_hints.rs`).
         let has_new = segment::tail(tables, partition.pid, Visibility::IncludingUncommitted).offset > self.after.upto;
         let others_may_roll_back = self.after.taken.iter().any(|taken| taken.row != self.after.row);
         self.may_have_more |= others_may_roll_back || (has_new && self.not_before.is_none());
@@ -356,7 +355,7 @@ impl<'a> ParallelPop<'a> {
     }
 }
 
-/// Makes pops return to the partition when a lease or retry pause ends, so that they can deliver its messages again.
+/// Writes a delivery hint, so that pops redeliver messages at `time`, when their lease or retry pause ends.
 fn hint_at_end(claiming: &Claiming<'_>, time: i64) {
     if claiming.group.registered {
         delivery_hints::add_for_delivery(claiming.tables, claiming.group.gid, claiming.partition.pid, time);

@@ -1,5 +1,5 @@
-//! Makes a pop turn **undeliverable** messages into dead letters: those past their deadline (queue option `deadlines`),
-//! and those delivered too often without an acknowledgment (`maxDeliveries`). Both queue options are off by default.
+//! Makes a pop turn **undeliverable** messages into dead letters: those past their deadline (if the queue option
+//! `deadlines` is on), and those delivered too often without an acknowledgment (if `maxDeliveries` is set).
 
 use crate::broker::claim::{Claiming, Messages};
 use crate::broker::dead_letter::{self, Failure};
@@ -31,30 +31,30 @@ pub(super) enum Next {
     Deliver,
     /// All messages that were read are undeliverable, so read the next messages.
     ReadOn,
-    /// The pop has reached its limit for undeliverable messages, so leave the rest to the next pop.
+    /// The pop has created the maximum number of dead letters, so it leaves the remaining messages to the next pop.
     Stop,
 }
 
 #[derive(Clone, Copy)]
 enum Cause {
-    /// The deadline of the message has passed. The deadline is in microseconds since 2000-01-01 UTC.
+    /// The message's deadline, given in microseconds since 2000-01-01 UTC, has passed.
     Expired(i64),
     Deliveries(i32),
 }
 
-/// Returns whether some of the messages may be undeliverable. Without the queue option `deadlines`, checks only the
-/// first message, because it has the highest delivery count.
+/// Returns whether a batch may contain undeliverable messages. Compares only the batch's first message with the limit
+/// `maxDeliveries`, because no later message has been delivered more often.
 pub(super) fn is_possible(options: &QueueOptions, cursor: &Cursor, found: &Messages) -> bool {
     options.deadlines
         || (options.max_deliveries > 0 && cursor.deliveries.attempts_of(found.first) >= options.max_deliveries)
 }
 
 impl Claiming<'_> {
-    /// Turns undeliverable messages at the beginning of `found` into dead letters, removes them from `found`, and moves
-    /// `cursor` past them in memory. Also shortens `found` so that it ends before the next undeliverable message, which
-    /// the next pop handles.
+    /// Removes the undeliverable messages from the start of the batch, turns them into dead letters, and moves the
+    /// in-memory copy of the group's cursor past them. If an undeliverable message follows a deliverable one, ends the
+    /// batch there and leaves the rest to the next pop.
     ///
-    /// If a group gets only a partition's newest message, turning it into a dead letter also skips all older ones.
+    /// A group that gets only the newest message (conflation) skips the older ones even if the newest is undeliverable.
     pub(super) fn file_undeliverable(
         &self,
         cursor: &mut Cursor,

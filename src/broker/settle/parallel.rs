@@ -18,10 +18,10 @@ use queen_core::parallel::{Verdict, judge, without};
 use queen_core::retry::RetryTiming;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Applies acknowledgments that share the same optional lease id.
+/// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
 pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
     loop {
-        // Try again if another transaction changed the messages' rows before this transaction could lock them.
+        // Retry if another transaction changed a `delivery` row of the acknowledged messages before it was locked.
         if let Some(results) = try_acks(consumer, lease, acks)? {
             return Ok(results);
         }
@@ -37,12 +37,12 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     }
     let stored = stored(tables, &leased)?;
     let spans = spans(&leased, &stored, acks.len())?;
-    // For each range of leased messages: a map from a message's offset to the index of its acknowledgment.
+    // Maps the offset of each acknowledged message to its index in `acks`, with one map per `delivery` row.
     let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
     for (n, ack) in acks.iter().enumerate() {
         let place = find(&spans, ack.transaction_id)?;
-        // Ignore a reported failure without a lease id, because the message may now be leased to another consumer.
+        // Ignore a nack that has no lease id, because the message may now be leased to another consumer.
         if let Some((at, offset)) = place
             && (lease.is_some() || ack.status == Status::Completed)
         {
@@ -94,8 +94,8 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
 }
 
-/// Returns the rows for the messages that the group has leased in a partition: under the lease `lease`, or under any
-/// lease if `lease` is `None`. Ignores expired leases.
+/// Returns the `delivery` rows of the messages that a consumer group has leased in a partition, ignoring expired
+/// leases. If a lease id is given, returns only the rows of that lease.
 fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) -> Vec<Delivery> {
     let mut leased = match lease {
         Some(lease) => delivery::of_lease(tables, lease),
@@ -106,7 +106,7 @@ fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) ->
 }
 
 /// Locks the `delivery` rows of the acknowledged messages, so that the caller can apply the acknowledgments in any
-/// order without a deadlock. Without a lease id, looks for the messages in all of the group's leases in the partition.
+/// order without a deadlock. If `lease` is `None`, searches all leases that the consumer group has in the partition.
 pub fn lock_acknowledged(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
     loop {
         let leased = leased(tables, gid, pid, lease, clock::now());
@@ -131,8 +131,8 @@ fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<Stored>], ids: usize) -> 
     deliveries.iter().zip(stored).map(|(one, stored)| Span::new(stored, one.first - 1, one.last, ids)).collect()
 }
 
-/// Finds the message with this transaction id. Returns which element of `spans` contains the message, and the message's
-/// offset.
+/// Searches the message ranges `spans` for the message that its producer has named `transaction_id`, and returns the
+/// index of its range and its offset in the partition.
 fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>> {
     for (at, span) in spans.iter().enumerate() {
         if let Some(offset) = span.find(transaction_id)? {
@@ -143,7 +143,7 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>
 }
 
 impl Consumer<'_> {
-    /// Applies the acknowledgment of one message. The caller removes the message from the table `delivery`.
+    /// Applies the acknowledgment of one message, whose row in the table `delivery` the caller must delete.
     fn settle_one(
         &self,
         delivery: &Delivery,
@@ -205,7 +205,7 @@ impl Consumer<'_> {
         Ok(verdict)
     }
 
-    /// Wakes consumers that are waiting because of a concurrency limit.
+    /// Wakes the queue's waiting consumers if it has a concurrency limit, because there may be free capacity now.
     fn wake_others(&self) {
         if self.queue.options.concurrency > 0 || self.queue.options.partition_concurrency > 0 {
             transaction::wake_consumers(self.queue.qid);
@@ -217,11 +217,11 @@ impl Consumer<'_> {
         if self.group.registered {
             delivery_hints::add_for_returned(self.tables, delivery.gid, delivery.pid, delivery.due_at);
         }
-        // Wake all consumers even if the retry is not due yet, so that they learn its time and do not sleep past it.
+        // Wake waiting consumers even if the redelivery is due later, so that they can shorten their sleep.
         transaction::wake_consumers(self.queue.qid);
     }
 
-    /// Returns the result for an acknowledgment whose message is not in the lease.
+    /// Decides how to answer a consumer that acknowledges a message which it has not leased.
     fn result_of_other(&self, ack: &Ack<'_>) -> Result<AckResult> {
         let (gid, pid) = (self.group.gid, self.partition.pid);
         let received = parallel_cursor::newest(self.tables, gid, pid).map_or(-1, |newest| newest.received.upto);
@@ -237,9 +237,9 @@ impl Consumer<'_> {
     }
 }
 
-/// Locks a lease's rows in the table `delivery`, calls `change` with each of them, and returns them. Skips rows of
-/// other tenants, and rows whose lease has ended. With [`IfLocked::Skip`], also returns rows that other transactions
-/// have locked, but does not call `change` with them.
+/// Locks a lease's rows in the table `delivery`, calls `change` with each of them, and returns them. Skips `delivery`
+/// rows that belong to another tenant or whose lease has expired. With [`IfLocked::Skip`], a row that another
+/// transaction has locked is returned without being passed to the callback `change`.
 fn change_lease(
     tables: &Tables,
     tenant: u128,
@@ -267,8 +267,8 @@ fn change_lease(
                 }
                 Lock::Busy => {}
                 Lock::Gone => {
-                    // Another transaction has replaced or deleted this row, so read the lease's rows again to lock them
-                    // in the right order.
+                    // Another transaction has replaced or deleted this `delivery` row, so start again with the lease's
+                    // current rows, which must be locked in a fixed order.
                     is_complete = false;
                     break;
                 }
@@ -291,8 +291,8 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
     Ok(completed.iter().map(Delivery::messages).sum())
 }
 
-/// Removes one message from a row of popped messages, so that the consumer group does not get it again. Waits if
-/// another transaction has locked the row. Returns `false` if the row was changed or deleted in the meantime.
+/// Removes one message from its row in the table `delivery`, so that the consumer group does not get it again. Waits
+/// for the lock on the `delivery` row, and returns `false` if another transaction has changed or deleted the row.
 pub fn complete_one(tables: &Tables, delivery: &Delivery, offset: i64) -> bool {
     if delivery::lock(tables, delivery, IfLocked::Wait) != Lock::Held {
         return false;
@@ -304,7 +304,7 @@ pub fn complete_one(tables: &Tables, delivery: &Delivery, offset: i64) -> bool {
     true
 }
 
-/// Ends a lease, so that its messages can be delivered again. Returns the number of partitions in the lease.
+/// Ends a lease, so that its messages can be delivered again. Returns how many partitions the lease covered.
 pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     let released = change_lease(tables, tenant, lease, IfLocked::Wait, |delivery, consumer| {
         let now = clock::now();
@@ -316,9 +316,9 @@ pub fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> 
     Ok(partitions(&released))
 }
 
-/// Extends a lease so that it ends at `end` or later. Returns the rows that record which messages are in the lease.
-/// Does not wait for transactions that are acknowledging messages of the lease, because they may stay open for a long
-/// time. No other consumer gets a message while a transaction that acknowledges the message is open.
+/// Extends a lease until at least the time `end`, and returns the lease's rows in the table `delivery`. Does not wait
+/// for transactions that are acknowledging messages of the lease, because they may stay open for a long time. No other
+/// consumer gets a message while a transaction that acknowledges the message is open.
 pub fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
     change_lease(tables, tenant, lease, IfLocked::Skip, |delivery, consumer| {
         if end > delivery.due_at {
@@ -337,7 +337,7 @@ fn partitions(deliveries: &[Delivery]) -> i64 {
     deliveries.iter().map(|delivery| (delivery.gid, delivery.pid)).collect::<BTreeSet<_>>().len() as i64
 }
 
-/// Returns, for each group and partition of the lease, whether a leased message there has this transaction id.
+/// Returns, for each group and partition that a lease covers, whether it includes a message named `transaction_id`.
 pub fn find_in_lease(tables: &Tables, lease: u128, transaction_id: &str) -> Result<BTreeMap<(i64, i64), bool>> {
     let deliveries = delivery::of_lease(tables, lease);
     let stored = stored(tables, &deliveries)?;
