@@ -1,5 +1,5 @@
-//! Advisory locks for objects that have no row yet, and for tasks that only one session at a time may run. PostgreSQL
-//! releases the advisory locks of this module when the transaction ends.
+//! Advisory locks for objects such as new queues, which have no row to lock yet, and for tasks that only one session at
+//! a time may run. PostgreSQL releases this module's locks when the transaction ends.
 #![allow(unsafe_code)]
 
 use crate::pg::database;
@@ -12,29 +12,29 @@ const QUEEN_LOCK_CLASS: u16 = 0x5145;
 
 /// The object or task that a lock protects.
 pub enum Creation {
-    /// A queue that a transaction creates or drops, identified by the hash of its tenant and name.
+    /// The right to create or drop a queue, which is identified by the hash of its tenant and name.
     Queue(u64),
-    /// Protects all partitions of the queue with this id. A transaction takes a shared lock to create a partition, and
-    /// an exclusive lock to drop the queue.
+    /// Keeps a queue from being dropped while one of its partitions is created: the creating transaction takes this
+    /// lock in shared mode, and the dropping transaction in exclusive mode.
     Partitions(i64),
-    /// The right to assign an id to a new partition of the queue with this id. A transaction releases the lock
-    /// `PartitionKey` after it has inserted the partition's row.
+    /// The right to assign an id to a new partition of the given queue, held only until the partition's row is
+    /// inserted.
     PartitionKey(i64),
     /// The right to create a cursor: the position of a consumer group (first id) in a partition (second id).
     Cursor(i64, i64),
-    /// Protects the position of a consumer group (first id) in a partition (second id) that several consumers process
-    /// at once. A pop releases this lock as soon as it has leased its messages.
+    /// Protects the cursor of a consumer group (first id) in a parallel partition (second id). A pop releases its lock
+    /// on the group's cursor as soon as it has leased its messages.
     ParallelCursor(i64, i64),
-    /// The right to move or delete all [cursors](Self::ParallelCursor) of one consumer group in partitions that several
-    /// consumers process at once. A transaction that moves the group to another offset or drops the group holds this
-    /// lock exclusively until it ends. A pop holds this lock in shared mode while it leases messages. One lock covers
-    /// all partitions of the queue, because a lock for each could fill PostgreSQL's lock table.
+    /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all parallel
+    /// partitions. A transaction that seeks or drops a consumer group locks all of the group's cursors exclusively
+    /// until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock covers a group's
+    /// cursors in all partitions, because a lock per partition could fill PostgreSQL's lock table.
     MoveParallelCursor(i64),
-    /// The right to lease messages to the consumer group with this id, if the group has a concurrency limit. A pop
-    /// releases this lock as soon as it has leased its messages.
+    /// Makes the pops of a consumer group with a concurrency limit take turns: each pop holds this lock only until it
+    /// has leased its messages.
     Concurrency(i64),
-    /// Protects all consumer groups of the queue with this id. A transaction takes a shared lock to add or change a
-    /// group, and an exclusive lock to drop the queue.
+    /// Keeps a queue from being dropped while one of its consumer groups is added or changed: the changing transaction
+    /// takes this lock in shared mode, and the dropping transaction in exclusive mode.
     Groups(i64),
     /// The right to create, change or drop one consumer group, identified by its queue's id and the hash of its name.
     Group(i64, u64),

@@ -3,19 +3,19 @@
 //! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
 //! messages to other sessions: it writes them to shared memory. The session that locks the partition next takes the
 //! offered messages from shared memory, and writes them together with its own messages. One commit then stores the
-//! messages of many producers, which would otherwise commit one after the other. When the appending transaction ends,
-//! it tells the waiting sessions whether it has committed. Each session whose messages another session has stored then
+//! messages of many producers, which would otherwise commit one after the other. When a transaction ends, it reports
+//! its outcome to the sessions whose messages it took. Each session whose messages another session has stored then
 //! waits until that commit is as durable as its own `synchronous_commit` demands.
 //!
-//! - Another session stores either all messages of a transaction, or none of them.
+//! - A session that takes over the messages of a waiting transaction stores either all of them or none.
 //! - A transaction lets another session store its messages only if it has written nothing else, because it cannot roll
 //!   back messages that the other session has committed.
-//! - A transaction stores messages of other sessions only when it is about to commit. If a transaction fails to commit
-//!   the messages of other sessions, each of them stores its own.
+//! - A transaction stores messages of other sessions only when it is about to commit. If a transaction rolls back after
+//!   taking over messages, each waiting session stores its own messages.
 //! - A session does not store messages for sessions whose `synchronous_commit` is stricter than its own, because
 //!   consumers could then see these messages while a crash can still lose them.
-//! - Sessions can offer messages only through shared memory, so `shared_preload_libraries` must contain queen. Without
-//!   shared memory, every session waits for the partition's lock.
+//! - Sessions pass messages to each other through shared memory, so `shared_preload_libraries` must contain queen.
+//!   Without shared memory, every session waits for the partition's lock and stores its own messages.
 //!
 //! The states of the messages that one session offers for another session to store:
 //!
@@ -38,7 +38,7 @@ const MAX_OFFERED_BYTES: usize = 4048;
 /// Maximum number of messages that one session can store for another.
 const MAX_OFFERED_MESSAGES: usize = 16;
 const MAX_OFFERS_PER_APPEND: usize = 128;
-/// Milliseconds that a session waits for another one to store its messages, before it waits for the partition's lock.
+/// How long a session waits for another session to store its messages before it falls back to storing them itself.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;
@@ -48,7 +48,7 @@ const RETURNED: u64 = 4;
 const STATE: u64 = 7;
 
 /// The shared memory in which a session leaves its messages for another session to store. A session fills its `Slot`
-/// before it sets the state to `WAITING`, and other sessions read the `Slot` only after seeing that state.
+/// before it marks its offer as `WAITING`, and other sessions read the `Slot` only after seeing that mark.
 #[repr(C)]
 struct Slot {
     pid: AtomicI64,
@@ -75,7 +75,7 @@ pub struct Messages {
 impl Messages {
     pub const EMPTY: Messages = Messages { count: 0, ids: [0; _], starts: [0; _], payloads: [0; _] };
 
-    /// Adds a message. Returns `false` if the list would then have too many messages or bytes.
+    /// Adds a message, or returns `false` if that would exceed `MAX_OFFERED_MESSAGES` or `MAX_OFFERED_BYTES`.
     pub fn add(&mut self, id: u128, payload: &[u8]) -> bool {
         let start = self.starts[self.count];
         let end = start + payload.len();
@@ -99,8 +99,8 @@ impl Messages {
 struct Shared {
     /// Number of sessions that are waiting for another session to store their messages.
     waiting: &'static AtomicU32,
-    /// For each backend that wants another session to store its messages: the state of this request, and a hash of the
-    /// target partition. The entries of all other backends are 0.
+    /// One word per backend, which holds the state of the backend's offer of messages and a hash of the target
+    /// partition, or 0 if the backend offers no messages.
     heads: &'static [AtomicU64],
     slots: *const Slot,
 }
@@ -119,9 +119,9 @@ pub(super) unsafe fn attach(area: *mut u8) {
 }
 
 fn shared() -> Option<Shared> {
-    // SAFETY: the shared memory at `AREA` contains a counter in its first 64 bytes, then the array `heads`, and then
-    // the slots at a multiple of 64. Zero is a valid initial value of all fields, and PostgreSQL never unmaps shared
-    // memory.
+    // SAFETY: the shared memory at `AREA` contains the number of waiting sessions in its first 64 bytes, then the array
+    // `heads`, and then one `Slot` per backend, starting at a multiple of 64 bytes. The shared memory starts as zeros,
+    // which are valid for all of its fields, and PostgreSQL never unmaps it.
     unsafe {
         if AREA.is_null() {
             return None;
@@ -146,23 +146,23 @@ fn level() -> i32 {
     unsafe { pg_sys::synchronous_commit }
 }
 
-/// Returns a 61-bit hash of a partition. The lowest 3 bits of the result are zero, to leave space for a state such as
-/// `WAITING`. Hashes can collide, so each [`Slot`] also contains the partition's id.
+/// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of an offer, such as
+/// `WAITING`. Two partitions can have the same hash, so each [`Slot`] also contains the partition's id.
 fn tag(pid: i64) -> u64 {
     (u64::from(database::current().to_u32()) << 32 ^ pid as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !STATE
 }
 
 pub enum Offer {
-    /// Another session has stored the caller's messages, the first one at `offset`. That session's commit record ends
-    /// at `lsn` in the WAL.
+    /// Another session has stored the caller's messages in the partition, starting at `offset`, and its commit record
+    /// ends at the WAL position `lsn`.
     Stored {
         offset: i64,
         lsn: u64,
     },
-    /// No other session has stored the caller's messages, but it now has the partition's lock and can store them.
+    /// The caller has acquired the partition's lock and must store its messages itself.
     Locked,
     Gone,
-    /// No other session has stored the caller's messages, so it must wait for the partition's lock and store them.
+    /// The caller must wait for the partition's lock and then store its messages itself.
     Wait,
 }
 
@@ -194,7 +194,7 @@ impl Drop for PublishedOffer<'_> {
     fn drop(&mut self) {
         while self.head.load(SeqCst) != 0 && !self.withdraw() {
             match self.state() {
-                // Another session is already storing this session's messages, so wait until it commits or rolls back.
+                // An offer cannot be withdrawn once another session has taken it, so wait for that session's outcome.
                 TAKEN | WAITING => std::thread::yield_now(),
                 _ => self.head.store(0, SeqCst),
             }
@@ -223,20 +223,20 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
         match published.state() {
             DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
             RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
-            // Another session is storing this session's messages along with its own, so wait for its commit. Ignore
-            // cancel requests, because a cancelled push must store nothing, and the session that is storing its
-            // messages can no longer be stopped.
+            // Another session has taken the offered messages to append them with its own, so wait for its commit.
+            // Ignore query cancellation while another session stores the offered messages, because the client would get
+            // an error although its messages are stored.
             TAKEN if locked => std::hint::spin_loop(),
             TAKEN => wait_latch(10),
-            // No other session has started to store this session's messages yet. When a partition is unlocked,
-            // `wake_next` wakes one of the sessions that wait for it. No wake-up is lost: if the partition was unlocked
-            // before this session began to wait, `try_lock` succeeds.
+            // While no session has taken the offered messages, keep trying to lock the partition. When a partition is
+            // unlocked, `wake_next` wakes one of the sessions that wait for it. No wake-up is lost: if the partition
+            // was unlocked before this session began to wait, `try_lock` succeeds.
             _ => match try_lock() {
                 Lock::Held if published.withdraw() => return Offer::Locked,
                 Lock::Held => locked = true,
                 Lock::Gone if published.withdraw() => return Offer::Gone,
                 Lock::Gone => {}
-                // SAFETY: `InterruptPending` is a flag of this backend.
+                // SAFETY: `InterruptPending` is a global variable of this process, which has only one thread.
                 Lock::Busy if unsafe { pg_sys::InterruptPending } != 0 || super::clock::now() > until => {
                     if published.withdraw() {
                         pgrx::check_for_interrupts!();
@@ -281,8 +281,8 @@ pub fn take(pid: i64) -> Vec<Taken> {
                 continue;
             }
             s.waiting.fetch_sub(1, SeqCst);
-            // SAFETY: a session fills its `Slot` before the state becomes `WAITING`, and does not change it while the
-            // state is `TAKEN`.
+            // SAFETY: a session fills its `Slot` before it marks its offer as `WAITING`, and does not change the `Slot`
+            // while the offer is marked as `TAKEN`.
             taken.push(Taken { slot: n, messages: unsafe { *slot.messages.get() } });
         }
     }
@@ -315,8 +315,7 @@ pub fn finish(written: &[Written], committed: bool) {
     }
 }
 
-/// Wakes one waiting producer for each of `partitions`. Called when a transaction that had locked `partitions` has
-/// ended.
+/// Wakes one waiting producer per partition, after the transaction that had locked these partitions has ended.
 pub fn wake_next(partitions: &[i64]) {
     let Some(s) = shared() else { return };
     if s.waiting.load(SeqCst) == 0 {
@@ -330,10 +329,9 @@ pub fn wake_next(partitions: &[i64]) {
     }
 }
 
-/// Waits until another session's commit is as durable as this session's `synchronous_commit` demands.
+/// Waits until the WAL up to position `lsn` is as durable as this session's `synchronous_commit` demands.
 pub fn wait_durable(lsn: u64) {
-    // SAFETY: PostgreSQL also calls `XLogFlush` and `SyncRepWaitForLSN` with interrupts held off at the end of a
-    // synchronous commit.
+    // SAFETY: `XLogFlush` and `SyncRepWaitForLSN` run with interrupts held off, as they do in PostgreSQL's own commit.
     unsafe {
         if level() > pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32 {
             pg_sys::InterruptHoldoffCount += 1;

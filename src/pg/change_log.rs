@@ -1,5 +1,5 @@
-//! The change log: a ring buffer in shared memory that lists the most recently changed queues. The sidecar reads the
-//! change log to learn which queues may have new messages.
+//! The change log: a ring buffer in shared memory that lists the most recently changed queues. The sidecar (queen's
+//! HTTP server) reads the change log to learn which queues may have new messages.
 //!
 //! A commit writes one numbered entry to the change log for each queue that the transaction has changed. Sessions write
 //! and read the change log without locks. If change log entries are overwritten before a reader gets to them, the
@@ -24,8 +24,8 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Size of the array that counts the sleeping readers of the change log. A reader's database oid selects its counter,
-/// so several databases may share one.
+/// Number of counters for the sleeping readers of the change log. Sleeping readers are counted per database oid modulo
+/// `COUNTERS`, so several databases may share a counter.
 const COUNTERS: usize = 64;
 /// Number of bits for a queue's id in an entry of the change log. Queue ids come from a sequence, whose values do not
 /// reach 2^48 in practice.
@@ -40,21 +40,21 @@ const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum sleep of `queen.wait_changes` when there is no shared memory, in milliseconds.
 const POLL_MS: i64 = 50;
 
-/// An entry of the change log: a queue that has changed. The entry's two 64-bit words contain the database's oid and
-/// the queue's id. The spare 32 and 16 bits of these words count the passes through the ring buffer.
+/// An entry of the change log: a queue that has changed. A change log entry has two 64-bit words, for the database's
+/// oid and the queue's id, whose spare 32 and 16 bits count how often the ring buffer has wrapped around.
 #[repr(C)]
 struct Entry(AtomicU64, AtomicU64);
 
 #[repr(C)]
 struct Shared {
-    /// A random number that is chosen when PostgreSQL starts. Each [`Position`] contains this random number, so that
-    /// positions from before a restart can be refused.
+    /// A random number that is chosen when PostgreSQL starts and is copied into each reader's [`Position`], so that
+    /// change log positions from before a restart can be refused.
     server: AtomicU64,
     next: AtomicU64,
     /// Whether any session has read the change log since PostgreSQL started.
     has_readers: AtomicBool,
-    /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]). The counters may
-    /// overstate the number of waiting sessions, but never understate it.
+    /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]), which may be too high,
+    /// but never too low.
     sleeping: [AtomicU32; COUNTERS],
     entries: [Entry; ENTRIES as usize],
     backends: u32,
@@ -77,7 +77,7 @@ pub(super) fn size() -> usize {
 /// # Safety
 /// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
 pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: zeros are a valid initial state, and `attach` is called once, when PostgreSQL starts.
+    // SAFETY: zero-filled memory is a valid, empty change log, and `attach` is called once, when PostgreSQL starts.
     unsafe {
         SHARED = area.cast();
         (*SHARED).backends = backends() as u32;
@@ -86,7 +86,7 @@ pub(super) unsafe fn attach(area: *mut u8) {
 }
 
 fn asleep(s: &Shared) -> &[AtomicU32] {
-    // SAFETY: `size` reserves memory for the `backends` entries of `asleep` behind the struct `Shared`.
+    // SAFETY: the function `size` reserves one `AtomicU32` per backend directly after the struct `Shared`.
     unsafe { std::slice::from_raw_parts(s.asleep.as_ptr(), s.backends as usize) }
 }
 
@@ -100,8 +100,8 @@ fn words(number: u64, database: u32, qid: u64) -> (u64, u64) {
     (lap << 32 | u64::from(database), lap << QID_BITS | qid)
 }
 
-/// Adds the queues that a transaction has changed to the change log, and wakes the sessions that wait for changes. Call
-/// `record` only after the commit, when other sessions can see the changes of the transaction.
+/// Adds the queues that a transaction has changed to the change log, and wakes the sessions that wait for changes. A
+/// transaction's changes must be logged only after its commit, when other sessions can see them.
 pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
     let Some(s) = shared().filter(|s| queues.len() > 0 && s.has_readers.load(SeqCst)) else { return };
     let (database, n) = (database::current().to_u32(), queues.len() as u64);
@@ -123,7 +123,7 @@ pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
     }
 }
 
-/// Wakes the sleeping readers of the change log in all databases for which `wanted` returns `true`.
+/// Wakes the sleeping readers of the change log in all databases whose oid the predicate `wanted` accepts.
 fn wake(s: &Shared, wanted: impl Fn(u32) -> bool) {
     for (n, flag) in asleep(s).iter().enumerate() {
         let database = flag.load(SeqCst);
@@ -153,8 +153,8 @@ impl Position {
         }))
     }
 
-    /// Parses the result of [`Position::text`]. Returns `None` if the text is invalid, or if PostgreSQL was restarted
-    /// since the client received this text.
+    /// Parses the result of [`Position::text`]. Returns `None` if `text` is not a valid change log position, or dates
+    /// from before PostgreSQL's last restart.
     pub fn parse(text: &str) -> Option<Position> {
         let Some(s) = shared() else { return (text == Position(None).text()).then_some(Position(None)) };
         let (server, number) = text.split_once('-')?;
@@ -163,7 +163,7 @@ impl Position {
         known.then_some(Position(Some((server, number))))
     }
 
-    /// Returns the position as text, which the client passes to its next call of `queen.wait_changes`.
+    /// Returns this change log position as text, which the client passes to its next call of `queen.wait_changes`.
     pub fn text(&self) -> String {
         self.0.map_or_else(|| "none".to_owned(), |(server, number)| format!("{server:016x}-{number}"))
     }
@@ -185,8 +185,8 @@ impl Position {
             let (one, two) = (entry.0.load(SeqCst), entry.1.load(SeqCst));
             let (of, qid) = (one as u32, two & ((1 << QID_BITS) - 1));
             if (one, two) != words(*number, of, qid) {
-                // Another session is still writing this entry of the change log, or has overwritten it. If changed
-                // queues were already found, return them, and let the next `read` retry the unreadable entry.
+                // Another session is still writing this entry of the change log, or has overwritten it. Return any
+                // changed queues found so far, and leave the unreadable log entry to the next call.
                 if !queues.is_empty() {
                     break;
                 }
@@ -238,7 +238,7 @@ impl Position {
     }
 }
 
-/// Returns this backend's entry in the array `asleep`.
+/// Returns the word in shared memory that says for which database's changes this backend is waiting.
 fn flag() -> Option<&'static AtomicU32> {
     asleep(shared()?).get(my_slot())
 }
@@ -249,7 +249,7 @@ struct SleepingReader;
 impl SleepingReader {
     fn register(s: &Shared) -> SleepingReader {
         let database = database::current().to_u32();
-        // Count this reader before marking it as asleep, because the number of sleeping readers must never be too low.
+        // Count this reader before marking it as asleep, because commits skip the wake-up if they count no sleepers.
         counter(s, database).fetch_add(1, SeqCst);
         if let Some(flag) = flag() {
             flag.store(database, SeqCst);

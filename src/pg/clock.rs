@@ -12,7 +12,7 @@ pub fn now() -> i64 {
     unsafe { pg_sys::GetCurrentTimestamp() }
 }
 
-/// Converts PostgreSQL's time to microseconds since 1970, which message ids contain. Times before 1970 become 0.
+/// Converts a PostgreSQL timestamp to Unix microseconds, as used in message ids, or to 0 if it is before 1970.
 pub fn to_unix(micros: i64) -> u64 {
     u64::try_from(micros.saturating_add(EPOCH_SHIFT)).unwrap_or(0)
 }

@@ -80,9 +80,9 @@ impl Value<'_> {
 }
 
 /// A buffer for those values of a row that PostgreSQL passes by reference. One buffer for all values of a row saves
-/// allocations. The returned datums point into the buffer, so they are valid as long as the buffer exists.
+/// allocations. Datums that point into a `RowBuffer` are valid only as long as it exists.
 pub(super) struct RowBuffer {
-    // The memory of the buffer, as words instead of bytes, so that each value is aligned.
+    // The buffer consists of `u64`s instead of bytes, so that each column value in it is aligned to 8 bytes.
     words: Vec<u64>,
     used: usize,
 }
@@ -119,12 +119,12 @@ impl RowBuffer {
         if bytes.len() > MAX_VARLENA_BYTES {
             pgrx::error!("a value of {} bytes is too long for a column", bytes.len());
         }
-        // A varlena header has two flag bits, whose position depends on the byte order. Both flag bits are 0 for an
-        // uncompressed value with a 4-byte header.
+        // The 4-byte header of an uncompressed varlena holds the size and two zero bits, which are the highest bits on
+        // big-endian machines and the lowest bits on little-endian machines.
         let size = (HEADER + bytes.len()) as u32;
         let header = if cfg!(target_endian = "big") { size } else { size << 2 };
         let place = self.take(HEADER + bytes.len());
-        // SAFETY: `take` has reserved the bytes that this code writes.
+        // SAFETY: `RowBuffer::take` has reserved enough memory for the varlena's header and data.
         unsafe {
             place.cast::<u32>().write(header);
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), place.add(HEADER), bytes.len());
@@ -135,8 +135,8 @@ impl RowBuffer {
     #[inline]
     fn uuid(&mut self, id: u128) -> Datum {
         let place = self.take(16);
-        // SAFETY: `take` has reserved 16 bytes. The write is unaligned, because the reserved bytes are aligned to 8
-        // bytes only, and a `u128` may need 16.
+        // SAFETY: `RowBuffer::take` has reserved 16 bytes for the uuid. Use `write_unaligned`, because the buffer is
+        // aligned to only 8 bytes, and a `u128` may need 16.
         unsafe { place.cast::<u128>().write_unaligned(id.to_be()) };
         Datum::from(place)
     }
@@ -152,7 +152,7 @@ impl RowBuffer {
 }
 
 fn varlena(bytes: &[u8]) -> Datum {
-    // SAFETY: PostgreSQL copies `bytes.len()` bytes. If `bytes` is longer than 1 GiB, `palloc` raises an error.
+    // SAFETY: PostgreSQL reads only within the slice. If `bytes` is longer than 1 GiB, `palloc` raises an error.
     unsafe { Datum::from(pg_sys::cstring_to_text_with_len(bytes.as_ptr().cast(), bytes.len() as i32)) }
 }
 
@@ -161,8 +161,8 @@ fn varlena(bytes: &[u8]) -> Datum {
 fn parse_jsonb(text: &str) -> Option<Datum> {
     let c = std::ffi::CString::new(text).ok()?;
     pgrx::PgTryBuilder::new(|| {
-        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` changes no data, so its errors can
-        // be caught without a subtransaction.
+        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` writes to no table, so its errors
+        // can be caught without a subtransaction.
         unsafe { pgrx::direct_function_call_as_datum(pg_sys::jsonb_in, &[Some(Datum::from(c.as_ptr()))]) }
     })
     .catch_others(|cause| match &cause {

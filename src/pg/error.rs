@@ -17,8 +17,8 @@ fn c_string(text: &str) -> CString {
     CString::new(text.replace('\0', " ")).unwrap_or_default()
 }
 
-/// Raises `error` as a PostgreSQL ERROR with its SQLSTATE. Only the outermost Rust function may call `raise`, because
-/// PostgreSQL's `longjmp` skips the destructors of all callers.
+/// Raises `error` as a PostgreSQL ERROR with its SQLSTATE. Call `raise` only when no Rust function on the stack has
+/// values left to drop, because PostgreSQL's `longjmp` skips destructors.
 pub fn raise(error: Error) -> ! {
     // Declare PostgreSQL's error functions here, because pgrx's error reports support only the standard SQLSTATEs.
     unsafe extern "C-unwind" {

@@ -1,8 +1,8 @@
 //! Reads the typed arguments of SQL functions.
 //!
 //! PostgreSQL does not check that a compiled function fits its SQL declaration. A Rust function whose arguments differ
-//! from its SQL declaration may read an integer as a pointer. Each function declares a struct of its arguments with
-//! [`arguments!`], and `tests/semantics/arguments.rs` checks that these structs fit the SQL declarations in `pg_proc`.
+//! from its SQL declaration may read an integer as a pointer. Each SQL function has a struct of its arguments, made
+//! with [`arguments!`], and `tests/semantics/arguments.rs` compares these structs with the declarations in `pg_proc`.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Result, error};
@@ -13,7 +13,7 @@ use std::ffi::CStr;
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
 /// - A NULL argument becomes `None` in an `Option` field, and is an error for any other field.
-/// - The fields of unused arguments have names that begin with `_`.
+/// - If the Rust function does not use a SQL argument, the name of the argument's field begins with `_`.
 macro_rules! arguments {
     ($(#[$attribute:meta])* pub struct $name:ident $(<$lifetime:lifetime>)? { $($visible:vis $field:ident: $type:ty,)+ }) => {
         $(#[$attribute])*
@@ -43,7 +43,7 @@ pub type ArgumentValues<'a> = std::slice::Iter<'a, NullableDatum>;
 
 /// Consecutive arguments of a SQL function: a struct declared with [`arguments!`], or a tuple of such structs.
 pub trait Arguments<'a>: Sized {
-    /// Appends to `declared` the arguments that [`Arguments::read`] expects.
+    /// Adds to the list `declared` the name and type of each SQL argument that [`Arguments::read`] expects.
     fn declare(declared: &mut Vec<DeclaredArgument>);
 
     fn read(values: &mut ArgumentValues<'a>) -> Result<Self>;
@@ -81,8 +81,8 @@ impl<'a, A: Arguments<'a>, B: Arguments<'a>, C: Arguments<'a>> Arguments<'a> for
     }
 }
 
-/// The name and type that a Rust function expects for a SQL argument. A test checks that the expected names and types
-/// match the SQL declarations in `pg_proc`.
+/// The name and type that a Rust function expects for a SQL argument. A test compares the argument names and types of
+/// each Rust function with its SQL declaration in `pg_proc`.
 #[derive(serde::Serialize)]
 pub struct DeclaredArgument {
     name: &'static str,
@@ -116,8 +116,8 @@ impl<'a, T: ArgumentType<'a>> Argument<'a> for Option<T> {
             // SAFETY: a test ensures that the argument's SQL type matches `T`, and arguments live until the SQL
             // function returns.
             Some(argument) if !argument.isnull => unsafe { T::from_datum(argument.value) }.map(Some),
-            // The argument is missing if `ALTER EXTENSION UPDATE` has not yet replaced an older SQL declaration of the
-            // function.
+            // Treat a missing argument as NULL, because the function's SQL declaration may have fewer arguments until
+            // `ALTER EXTENSION UPDATE` has run.
             _ => Ok(None),
         }
     }
@@ -143,7 +143,7 @@ pub trait ArgumentType<'a>: Sized {
     const SQL_NAME: &'static str;
 
     /// # Safety
-    /// `datum` must be a value of this SQL type, and live as long as `'a`.
+    /// `datum` must be a value of the SQL type `Self::SQL_NAME`, and live as long as `'a`.
     unsafe fn from_datum(datum: Datum) -> Result<Self>;
 }
 
@@ -239,7 +239,7 @@ impl Interval {
     /// Subtracts this interval from `time`. Raises an error if the new time is out of PostgreSQL's range.
     pub fn before(self, time: i64) -> i64 {
         let arguments = [Value::Time(time).datum(), Some(self.0)];
-        // SAFETY: the arguments are a timestamptz and an interval.
+        // SAFETY: `timestamptz_mi_interval` gets the argument types that it expects: a timestamptz and an interval.
         let earlier = unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_mi_interval, &arguments) };
         earlier.map_or(i64::MIN, |datum| datum.value() as i64)
     }
@@ -247,7 +247,7 @@ impl Interval {
     /// Adds this interval to `time`. Raises an error if the new time is out of PostgreSQL's range.
     pub fn after(self, time: i64) -> i64 {
         let arguments = [Value::Time(time).datum(), Some(self.0)];
-        // SAFETY: the arguments are a timestamptz and an interval.
+        // SAFETY: `timestamptz_pl_interval` gets the argument types that it expects: a timestamptz and an interval.
         let later = unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_pl_interval, &arguments) };
         later.map_or(i64::MAX, |datum| datum.value() as i64)
     }
@@ -260,7 +260,7 @@ impl ArgumentType<'_> for Interval {
     }
 }
 
-/// A `uuid[]` value without its NULL elements.
+/// Reads a `uuid[]` argument, skipping its NULL elements.
 impl ArgumentType<'_> for Vec<u128> {
     const SQL_NAME: &'static str = "uuid[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
@@ -270,7 +270,7 @@ impl ArgumentType<'_> for Vec<u128> {
     }
 }
 
-/// A `bigint[]` value without its NULL elements.
+/// Reads a `bigint[]` argument, skipping its NULL elements.
 impl ArgumentType<'_> for Vec<i64> {
     const SQL_NAME: &'static str = "bigint[]";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {

@@ -15,14 +15,14 @@ pub enum Access {
     Writes,
 }
 
-/// Runs the body of a SQL function. If the body returns an error, raises it as a PostgreSQL error.
+/// Runs the Rust implementation of a SQL function, and turns a returned `Err` into a PostgreSQL error.
 pub fn run(fcinfo: pg_sys::FunctionCallInfo, access: Access, body: fn(&Call) -> Result<Datum>) -> Datum {
-    // SAFETY: `run` has no values with destructors outside the closure, so an error can safely jump out of it.
+    // SAFETY: a PostgreSQL error can safely jump out of `run()`, because only values in the closure have destructors.
     let outcome = unsafe {
         pg_sys::submodules::panic::pgrx_extern_c_guard(|| {
             if access == Access::Writes {
-                // Refuse read-only transactions here, because the broker's writes bypass the executor, which normally
-                // checks this.
+                // Raise an error in a read-only transaction, because the broker bypasses PostgreSQL's executor, which
+                // normally refuses writes in such a transaction.
                 pg_sys::PreventCommandIfReadOnly(c"a data-modifying function of queen".as_ptr());
                 // Refuse to run in a parallel worker of a query, because messages that are pushed there would never be
                 // stored. A parallel worker can call queen only if a user has marked the calling function PARALLEL SAFE
@@ -53,9 +53,9 @@ impl Call {
     }
 
     /// Returns an error unless the called procedure may commit. PostgreSQL allows commits only in procedures that were
-    /// called outside a transaction block. `hint` tells the user how to avoid the error.
+    /// called outside a transaction block. The argument `hint` becomes the `HINT` of the returned error.
     pub fn require_commits(&self, procedure: &str, hint: &str) -> Result<()> {
-        // SAFETY: the context of a CALL is a `CallContext` node.
+        // SAFETY: `fcinfo.context` is read as a `CallContext` only if it is not null and has that node tag.
         let may_commit = unsafe {
             let context = (*self.fcinfo).context;
             !context.is_null()
@@ -79,9 +79,9 @@ impl Call {
         value.datum().unwrap_or_else(|| self.null())
     }
 
-    /// Builds a row of the composite type that the function is declared to return.
+    /// Builds a row of the composite type that the SQL function is declared to return.
     pub fn row(&self, values: &[Value<'_>]) -> Datum {
-        // SAFETY: `desc` describes the declared result type, and `split` checks the number of columns.
+        // SAFETY: `desc` describes the SQL function's result type, and `split()` checks the number of columns.
         unsafe {
             let mut desc: pg_sys::TupleDesc = std::ptr::null_mut();
             let class = pg_sys::get_call_result_type(self.fcinfo, std::ptr::null_mut(), &mut desc);
@@ -97,7 +97,7 @@ impl Call {
 
     /// Starts an empty result for a SQL function that returns a set of rows.
     pub fn rows(&self) -> Rows {
-        // SAFETY: PostgreSQL raises an error here if the caller cannot read a materialized set.
+        // SAFETY: `InitMaterializedSRF` raises an error if the calling query cannot accept a set of rows.
         unsafe {
             pg_sys::InitMaterializedSRF(self.fcinfo, 0);
             let info = (*self.fcinfo).resultinfo.cast::<pg_sys::ReturnSetInfo>();
@@ -123,12 +123,12 @@ fn split(values: &[Value<'_>], columns: usize) -> (Vec<Datum>, Vec<bool>) {
 pub struct Rows {
     store: *mut pg_sys::Tuplestorestate,
     desc: pg_sys::TupleDesc,
-    /// Holds the values of one row until PostgreSQL has copied the row.
+    /// Holds the values of one result row until PostgreSQL has copied them into the tuple store.
     row_memory: TemporaryContext,
 }
 
 impl Rows {
-    /// Adds a row to the result, and frees the memory that was needed to build the row.
+    /// Adds a row to the SQL function's result, and frees the memory that was needed to build the row.
     pub fn put(&mut self, values: &[Value<'_>]) {
         pgrx::check_for_interrupts!();
         // SAFETY: the tuple store and its descriptor live until the SQL function returns, and the store copies the

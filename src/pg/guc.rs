@@ -6,7 +6,7 @@ use pgrx::pg_sys;
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int};
 
-/// A setting whose value is a text. NULL and the empty string both mean "not set".
+/// A text setting, which counts as not set if it is NULL or empty.
 pub struct Text(Cell<*mut c_char>);
 pub struct Switch(Cell<bool>);
 pub struct Number(Cell<c_int>);
@@ -163,14 +163,14 @@ pub fn number(
 
 /// Makes PostgreSQL refuse unknown `queen.*` settings from now on.
 pub fn reserve_prefix() {
-    // SAFETY: the argument is a constant string.
+    // SAFETY: `MarkGUCPrefixReserved` gets a static C string.
     unsafe { pg_sys::MarkGUCPrefixReserved(c"queen".as_ptr()) }
 }
 
 /// Returns whether the session has set the setting `name` before PostgreSQL loaded this library. Any user can set a
 /// library's settings before it is loaded, because PostgreSQL checks the permission only when it loads the library.
 pub fn is_set_already(name: &CStr) -> bool {
-    // SAFETY: PostgreSQL reads the setting by name, and raises no error if the name is unknown.
+    // SAFETY: with `missing_ok`, `GetConfigOption` returns null for an unknown setting instead of raising an error.
     unsafe {
         !pg_sys::process_shared_preload_libraries_in_progress
             && !pg_sys::GetConfigOption(name.as_ptr(), true, false).is_null()

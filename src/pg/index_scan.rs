@@ -15,15 +15,15 @@ use queen_core::seen_transactions::SeenTransactions;
 /// predicate locks under SERIALIZABLE.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Visibility {
-    /// The scan returns committed rows, and rows of this transaction. The scan checks the visibility of each row when
-    /// it reads the row. If another transaction replaces a row during the scan, the scan may return neither the old nor
-    /// the new version.
+    /// The scan returns committed rows, and rows of this transaction. The scan has no snapshot, so it can also return
+    /// rows that were committed after it began. If another transaction replaces a row during the scan, the scan may
+    /// return neither the old nor the new version.
     CommittedNow,
     /// The scan returns committed rows, and also rows that running transactions are inserting or deleting; see
     /// [`Scan::in_progress`].
     IncludingUncommitted,
-    /// The scan returns rows that were committed when it began, and rows of this transaction. This mode is slower than
-    /// `CommittedNow`, but never misses a row that another transaction is replacing.
+    /// The scan returns rows that were committed when it began, and rows of this transaction. `LatestSnapshot` scans
+    /// are slower than `CommittedNow` scans, but never miss a row that another transaction is replacing.
     LatestSnapshot,
 }
 
@@ -83,15 +83,15 @@ fn strategy(compare: Compare) -> u16 {
 /// A running index scan. Each row that the scan returns is valid until the scan reads the next row.
 pub struct Scan<'t> {
     table: &'t Table,
-    /// PostgreSQL's state of the scan, or `None` while the scan is being dropped.
+    /// PostgreSQL's data structures for this index scan, which are `None` only inside `Scan::drop`.
     state: Option<ScanState>,
     /// The snapshot that [`Visibility::LatestSnapshot`] uses.
     snapshot: Option<LatestSnapshot>,
 }
 
-/// A snapshot, registered so that VACUUM keeps the rows that the snapshot sees. [`Scan`] calls [`LatestSnapshot::sees`]
-/// for each row. [`Scan`] does not pass the snapshot to PostgreSQL's index scan, because the index scan would then take
-/// predicate locks in SERIALIZABLE transactions.
+/// A snapshot, registered so that VACUUM keeps the rows that the snapshot sees. [`Scan`] checks the visibility of each
+/// row itself, because PostgreSQL's index scan would take predicate locks in SERIALIZABLE transactions if it were given
+/// an MVCC snapshot.
 struct LatestSnapshot(pg_sys::Snapshot);
 
 impl LatestSnapshot {
@@ -107,7 +107,7 @@ impl LatestSnapshot {
 
     /// Returns whether the snapshot sees the row in this tuple slot. The page of the row in `slot` must be pinned.
     unsafe fn sees(&self, slot: *mut pg_sys::TupleTableSlot) -> bool {
-        // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`.
+        // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`.
         unsafe {
             let slot = slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
             pg_sys::LockBuffer((*slot).buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
@@ -118,12 +118,12 @@ impl LatestSnapshot {
     }
 }
 
-/// Returns which transactions of this PostgreSQL server have already ended. If the snapshot's list of subtransactions
-/// has overflowed, only transactions before its `xmin` count as ended.
+/// Returns which transactions of this PostgreSQL server have already ended. If a snapshot cannot list all running
+/// subtransactions, only transactions older than the oldest running one are reported as ended.
 pub fn seen_transactions() -> SeenTransactions {
     let snapshot = LatestSnapshot::take();
-    // SAFETY: the snapshot is valid until it is dropped, and its lists have `xcnt` and `subxcnt` elements. An empty XID
-    // list can be a null pointer.
+    // SAFETY: the snapshot is still registered, and its arrays of running XIDs have `xcnt` and `subxcnt` elements.
+    // Empty XID arrays are skipped, because their pointers can be null.
     let running = unsafe {
         let snapshot = &*snapshot.0;
         [(snapshot.xip, snapshot.xcnt as usize), (snapshot.subxip, snapshot.subxcnt as usize)]
@@ -133,7 +133,7 @@ pub fn seen_transactions() -> SeenTransactions {
             .map(|id| id.into_inner())
             .collect()
     };
-    // SAFETY: the snapshot is valid until it is dropped.
+    // SAFETY: the snapshot stays registered with PostgreSQL until this function returns.
     let snapshot = unsafe { &*snapshot.0 };
     let xmax = if snapshot.suboverflowed { snapshot.xmin } else { snapshot.xmax };
     SeenTransactions::new(clock::now(), snapshot.xmin.into_inner(), xmax.into_inner(), running)
@@ -142,7 +142,7 @@ pub fn seen_transactions() -> SeenTransactions {
 impl Drop for LatestSnapshot {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            // SAFETY: `take` has registered the snapshot, and this code unregisters it once.
+            // SAFETY: `LatestSnapshot::take` has registered the snapshot, and this code unregisters it once.
             unsafe { pg_sys::UnregisterSnapshot(self.0) };
         }
     }
@@ -153,8 +153,8 @@ impl Table {
         Scan::new(self, index, keys, visibility)
     }
 
-    /// Calls `read` with the row that has these index keys, and returns the result of `read`. Returns `None` if no
-    /// committed row and no row of this transaction has these keys.
+    /// Looks up a row by its index keys, and converts it with the closure `read`. Returns `None` if the index lookup
+    /// finds neither a committed row nor a row that this transaction has written.
     pub fn find<T>(&self, index: usize, keys: &[Key<'_>], read: impl Fn(&Row<'_>) -> T) -> Option<T> {
         [Visibility::CommittedNow, Visibility::LatestSnapshot]
             .into_iter()
@@ -174,8 +174,8 @@ impl<'t> Scan<'t> {
             Visibility::LatestSnapshot => pg_sys::SnapshotType::SNAPSHOT_ANY,
         };
         let snapshot = (visibility == Visibility::LatestSnapshot).then(LatestSnapshot::take);
-        // SAFETY: `index_rescan` copies the keys, and the values of the keys belong to the current memory context,
-        // which lives longer than the scan.
+        // SAFETY: `index_rescan` copies the scan keys, and their values belong to the current memory context, which
+        // lives longer than the scan.
         unsafe {
             let mut entries = [pg_sys::ScanKeyData::default(); 4];
             for (entry, key) in entries.iter_mut().zip(keys) {
@@ -202,7 +202,7 @@ impl<'t> Scan<'t> {
 
     fn step(&mut self, direction: pg_sys::ScanDirection::Type) -> Option<Row<'_>> {
         let state = self.state.as_ref()?;
-        // SAFETY: the slot belongs to this scan.
+        // SAFETY: the scan descriptor and the tuple slot stay valid as long as this `Scan` exists.
         unsafe {
             loop {
                 // Check for interrupts, as PostgreSQL's executor does for each row, so that users can cancel long
@@ -222,10 +222,10 @@ impl<'t> Scan<'t> {
     /// Returns the row in the tuple slot of this scan.
     ///
     /// # Safety
-    /// The slot must contain a row.
+    /// The scan's tuple slot must contain a row.
     unsafe fn row(&self, state: &ScanState) -> Row<'_> {
         let width = self.table.columns();
-        // SAFETY: `slot_getsomeattrs_int` fills the arrays of the slot, which then have an entry for each column.
+        // SAFETY: `slot_getsomeattrs_int` stores a value and a NULL flag for each column in the tuple slot.
         unsafe {
             pg_sys::slot_getsomeattrs_int(state.slot, width as i32);
             Row {
@@ -249,7 +249,7 @@ impl<'t> Scan<'t> {
     /// [`Visibility::IncludingUncommitted`], because only such a scan sees both versions of an updated row.
     pub fn newer_version(&mut self) -> Option<Row<'_>> {
         let state = self.state.as_ref()?;
-        // SAFETY: the scan has returned a row, and `xs_heap_continue` tells whether its index entry leads to more
+        // SAFETY: the scan has returned a row, and `xs_heap_continue` tells whether that row's HOT chain may have more
         // versions.
         unsafe {
             if !(*state.desc).xs_heap_continue || !pg_sys::index_fetch_heap(state.desc, state.slot) {
@@ -259,8 +259,8 @@ impl<'t> Scan<'t> {
         }
     }
 
-    /// Returns the other transaction that is inserting or deleting the current row, or `None` if there is none. Always
-    /// returns `None` without [`Visibility::IncludingUncommitted`].
+    /// Returns the other transaction that is inserting or deleting the current row, or `None` if there is none. Only a
+    /// scan with [`Visibility::IncludingUncommitted`] detects the uncommitted changes of other transactions.
     pub fn in_progress(&self) -> Option<InProgress> {
         let snapshot = &self.state.as_ref()?.snapshot;
         if snapshot.snapshot_type != pg_sys::SnapshotType::SNAPSHOT_DIRTY {
@@ -276,7 +276,7 @@ impl<'t> Scan<'t> {
         }
     }
 
-    /// Returns the state of the transaction that has written the current row.
+    /// Returns whether a committed, a running or the current (sub)transaction has written the scan's current row.
     pub fn writer(&self) -> Writer {
         if matches!(self.in_progress(), Some(InProgress::Insert(_))) {
             return Writer::Running;
@@ -296,12 +296,12 @@ impl<'t> Scan<'t> {
     /// transactions, so a much older or newer transaction may have the same XID.
     pub fn inserted_by(&self) -> Option<u32> {
         let slot = self.state.as_ref()?.slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
-        // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just stored a
-        // row in the slot.
+        // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just
+        // stored a row in the slot.
         unsafe { Some((*(*(*slot).base.tuple).t_data).t_choice.t_heap.t_xmin.into_inner()) }
     }
 
-    /// Returns whether this transaction has written the current row.
+    /// Returns whether this transaction has written the row that the scan returned last.
     pub fn is_own(&self) -> bool {
         self.own_writer().is_some()
     }
@@ -309,8 +309,8 @@ impl<'t> Scan<'t> {
     /// Returns the current row's `xmin` if it belongs to this transaction or one of its subtransactions.
     fn own_writer(&self) -> Option<pg_sys::TransactionId> {
         let slot = self.state.as_ref()?.slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
-        // SAFETY: the slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just stored a
-        // row in the slot.
+        // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just
+        // stored a row in the slot.
         unsafe {
             let header = (*(*slot).base.tuple).t_data;
             let xmin = (*header).t_choice.t_heap.t_xmin;
@@ -346,8 +346,8 @@ impl Drop for Scan<'_> {
         if let Some(state) = self.state.take()
             && !std::thread::panicking()
         {
-            // SAFETY: the slot and the scan descriptor are valid until `state` is dropped. Clearing the slot and the
-            // scan releases the pages that the scan still pins.
+            // SAFETY: the tuple slot and the scan descriptor are valid until their `ScanState` is dropped. Clearing the
+            // tuple slot and restarting the index scan releases their buffer pins.
             unsafe {
                 if let Some(clear) = (*(*state.slot).tts_ops).clear {
                     clear(state.slot);

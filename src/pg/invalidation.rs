@@ -5,7 +5,7 @@ use crate::pg::table_layout::{LAYOUTS, PARTITION, QUEUE, SUBSCRIPTION};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Number of notifications that this backend has received about configured and dropped queues.
+/// Counts how often this backend was notified that a queue was configured or dropped.
 static QUEUE_GENERATION: AtomicU64 = AtomicU64::new(1);
 
 /// Returns a number that rises after each commit that configured or dropped a queue.
@@ -15,7 +15,7 @@ pub fn queue_generation() -> u64 {
     QUEUE_GENERATION.load(Relaxed)
 }
 
-/// Number of notifications about created queues and dropped consumer groups that this backend has received.
+/// Counts how often this backend was notified that a queue was created or a consumer group was dropped.
 static CREATED_OR_DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Returns a number that rises after each commit that created, configured or dropped a queue, or dropped a consumer
@@ -25,10 +25,10 @@ pub fn list_generation() -> u64 {
 }
 
 /// When this transaction commits, notifies every backend that a queue was created or a consumer group was dropped.
-/// Unlike [`queues_changed`], keeps the caches that pushes use, so that creating many queues does not slow pushes down.
+/// Unlike [`queues_changed`], this function clears no cache that pushes use, so creating queues does not slow pushes.
 pub fn list_changed() {
     CREATED_OR_DROPPED.fetch_add(1, Relaxed);
-    // SAFETY: the oid belongs to a table of this extension.
+    // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[SUBSCRIPTION].oid(0)) }
 }
 
@@ -47,12 +47,12 @@ unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
 /// When this transaction commits, notifies every backend that a queue was configured or dropped.
 pub fn queues_changed() {
     QUEUE_GENERATION.fetch_add(1, Relaxed);
-    // SAFETY: the oid belongs to a table of this extension.
+    // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[QUEUE].oid(0)) }
 }
 
 /// When the library is loaded, registers the callback that receives PostgreSQL's notifications about changed tables.
 pub fn register() {
-    // SAFETY: the callback is a plain function that is never freed.
+    // SAFETY: the pointer to the function `on_relcache` stays valid until the process ends.
     unsafe { pg_sys::CacheRegisterRelcacheCallback(Some(on_relcache), Datum::null()) };
 }

@@ -7,7 +7,7 @@ use crate::pg::function_arguments::{ArgumentType, Jsonb};
 use crate::pg::memory_context::TemporaryContext;
 use pgrx::pg_sys::{self, Datum};
 
-/// An argument of the type `jsonpath`.
+/// A SQL function's argument of the type `jsonpath`.
 #[derive(Clone, Copy)]
 pub struct JsonPath(Datum);
 
@@ -30,13 +30,13 @@ impl JsonCondition {
         JsonCondition { path, memory: TemporaryContext::new() }
     }
 
-    /// Returns whether `json` fulfils the condition. Returns `false` for a text that jsonb cannot represent.
+    /// Returns whether a document fulfils this JSON path condition, or `false` if it cannot be converted to jsonb.
     pub fn matches(&self, json: &str) -> bool {
         self.memory.run(|| {
             let Some(json) = Value::Jsonb(json).datum() else { return false };
             let arguments = [Some(json), Some(self.path.0), Value::Jsonb("{}").datum(), Value::Bool(true).datum()];
-            // SAFETY: the arguments are a jsonb, a jsonpath, a jsonb with the variables of the path, and a boolean.
-            // PostgreSQL returns a jsonb that stays valid until `run` returns.
+            // SAFETY: `jsonb_path_query_first_tz` gets the types that it expects (jsonb, jsonpath, jsonb, boolean), and
+            // its jsonb result is read before the temporary memory context is reset.
             unsafe {
                 pgrx::direct_function_call_as_datum(pg_sys::jsonb_path_query_first_tz, &arguments).is_some_and(
                     |first| Jsonb::from_datum(first).is_ok_and(|text| !["false", "null"].contains(&text.0)),

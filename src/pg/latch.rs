@@ -1,4 +1,4 @@
-//! Lets a backend sleep until another backend wakes it. Uses PostgreSQL's latches.
+//! Lets a backend sleep until another backend wakes it through a PostgreSQL latch.
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys;
@@ -11,7 +11,7 @@ pub fn backends() -> usize {
 
 /// Returns this backend's slot: its index in PostgreSQL's array of processes.
 pub fn my_slot() -> usize {
-    // SAFETY: `MyProc` points to an entry of `allProcs`.
+    // SAFETY: `MyProc` points to an element of `allProcs`, PostgreSQL's array of processes.
     unsafe { pg_sys::MyProc.offset_from((*pg_sys::ProcGlobal).allProcs) as usize }
 }
 

@@ -5,7 +5,7 @@ use pgrx::pg_sys;
 use std::ffi::c_int;
 use std::time::Duration;
 
-/// Restores the session's `lock_timeout` when the value is dropped, also after an error.
+/// A guard that restores the session's previous `lock_timeout` when it is dropped, even after an error.
 struct Restore(c_int);
 
 impl Drop for Restore {
@@ -15,8 +15,7 @@ impl Drop for Restore {
     }
 }
 
-/// Runs `work`. If `work` waits for a lock longer than `timeout`, PostgreSQL raises the error 55P03
-/// (`lock_not_available`).
+/// Runs a closure, in which waiting longer than `timeout` for a lock raises the error 55P03 (`lock_not_available`).
 pub fn with_lock_timeout<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
     // SAFETY: `LockTimeout` is a global variable of this process, which has only one thread. PostgreSQL reads
     // `LockTimeout` when it begins to wait for a lock.

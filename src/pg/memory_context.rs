@@ -21,11 +21,11 @@ impl TemporaryContext {
         })
     }
 
-    /// Runs `work`, and then frees the memory that PostgreSQL has allocated for `work`. The result of `work` must not
-    /// point to memory that PostgreSQL has allocated for `work`.
+    /// Runs a closure in this memory context, and then resets the context, so the closure's result must not point into
+    /// the context.
     pub fn run<T>(&self, work: impl FnOnce() -> T) -> T {
-        // SAFETY: the memory context exists until this value is dropped. If `work` raises an error, PostgreSQL's error
-        // handling sets `CurrentMemoryContext`, so this code does not have to restore it.
+        // SAFETY: the memory context exists until this value is dropped. After an error, PostgreSQL's error handling
+        // sets `CurrentMemoryContext`, so this code does not have to restore it.
         unsafe {
             let caller = pg_sys::CurrentMemoryContext;
             pg_sys::CurrentMemoryContext = self.0;
@@ -40,7 +40,7 @@ impl TemporaryContext {
 impl Drop for TemporaryContext {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            // SAFETY: `new` has created the memory context, and only `drop` deletes it.
+            // SAFETY: `TemporaryContext::new` has created the memory context, and only `drop()` deletes it.
             unsafe { pg_sys::MemoryContextDelete(self.0) };
         }
     }

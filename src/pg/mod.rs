@@ -1,4 +1,4 @@
-//! Safe Rust wrappers for PostgreSQL's C functions. Only this module may contain `unsafe` blocks.
+//! Safe Rust wrappers for PostgreSQL's C functions. In this crate, only the module `pg` may contain `unsafe` blocks.
 
 pub mod advisory_lock;
 pub mod append_offers;

@@ -42,7 +42,7 @@ pub fn may_set(setting: &CStr) -> bool {
 
 /// Returns the name of the role with which the session has logged in.
 pub fn session_user() -> String {
-    // SAFETY: PostgreSQL allocates the returned C string, or raises an error.
+    // SAFETY: `GetUserNameFromId` either returns a valid C string or raises an error.
     unsafe {
         let name = pg_sys::GetUserNameFromId(pg_sys::GetSessionUserId(), false);
         CStr::from_ptr(name).to_string_lossy().into_owned()

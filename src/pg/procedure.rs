@@ -1,4 +1,4 @@
-//! Runs SQL procedures that commit several times. A procedure that waits must commit first, because an open snapshot
+//! Runs SQL procedures that commit several times. A procedure must commit before it sleeps, because an open snapshot
 //! keeps VACUUM from removing rows.
 #![allow(unsafe_code)]
 
@@ -19,10 +19,10 @@ impl Commits {
         transaction::begin_call();
     }
 
-    /// Runs `work` with a new snapshot. After a commit, a procedure has no snapshot, but needs one to read TOAST
-    /// values.
+    /// Runs a closure with a new active snapshot. After a commit, a procedure has no snapshot, but needs one to read
+    /// TOAST values.
     pub fn with_snapshot<T>(&self, work: impl FnOnce() -> T) -> T {
-        // SAFETY: the pushed snapshot is popped after `work`, or by PostgreSQL if `work` raises an error.
+        // SAFETY: each `PushActiveSnapshot` is undone by `PopActiveSnapshot`, or by PostgreSQL after an error.
         unsafe {
             pg_sys::PushActiveSnapshot(pg_sys::GetTransactionSnapshot());
             let result = work();
@@ -34,8 +34,7 @@ impl Commits {
 
 /// Runs the body of a SQL procedure, which can commit. The procedure must have been called outside a transaction block.
 pub fn with_commits<T>(body: impl FnOnce(&Commits) -> T) -> T {
-    // SAFETY: `SPI_finish` closes the SPI connection after `body`. If `body` raises an error, PostgreSQL closes the SPI
-    // connection.
+    // SAFETY: the SPI connection is always closed: by `SPI_finish`, or by PostgreSQL after an error.
     unsafe {
         pg_sys::SPI_connect_ext(pg_sys::SPI_OPT_NONATOMIC as i32);
         let result = body(&Commits(()));

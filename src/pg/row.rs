@@ -1,10 +1,10 @@
-//! Rows that index scans return, and the kinds of row locks.
+//! Defines the rows that index scans return, and the kinds of row locks.
 #![allow(unsafe_code)]
 
 use crate::pg::datum::{bytes_of, copy_of, uuid_of};
 use pgrx::pg_sys::{self, Datum};
 
-/// The physical position of a row.
+/// The physical position of a row in its table (`ctid`).
 pub type Tid = pg_sys::ItemPointerData;
 
 /// Returns the number of the page that contains the row at `tid`.
@@ -30,12 +30,12 @@ pub enum Strength {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lock {
     Held,
-    /// Another transaction has locked the row, and the caller has passed [`IfLocked::Skip`].
+    /// Another transaction has locked the row, and the caller has chosen not to wait ([`IfLocked::Skip`]).
     Busy,
     Gone,
 }
 
-/// One row of an index scan, valid until the scan reads the next row. Column numbers begin with 0.
+/// One row of an index scan, valid until the scan reads the next row. The methods of `Row` count columns from 0.
 pub struct Row<'s> {
     pub tid: Tid,
     pub(super) values: &'s [Datum],
@@ -63,7 +63,7 @@ impl<'s> Row<'s> {
         (!self.nulls[column]).then(|| self.uuid(column))
     }
     pub fn text(&self, column: usize) -> &'s str {
-        // SAFETY: callers pass the number of a text column that is not NULL, and the scan keeps the row's page pinned.
+        // SAFETY: callers pass the number of a text column that is not NULL, and the index scan pins the row's page.
         let bytes = unsafe { bytes_of(self.values[column]) };
         std::str::from_utf8(bytes).unwrap_or_default()
     }
@@ -71,18 +71,18 @@ impl<'s> Row<'s> {
         (!self.nulls[column]).then(|| self.text(column))
     }
     pub fn bytes(&self, column: usize) -> &'s [u8] {
-        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the scan keeps the row's page
-        // pinned.
+        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the index scan pins the row's
+        // page.
         unsafe { bytes_of(self.values[column]) }
     }
     pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
         (!self.nulls[column]).then(|| self.bytes(column))
     }
     /// Copies a bytea or text value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Prefer
-    /// `copy_bytes` to `bytes` for long values.
+    /// `copy_bytes()` for long values, because `bytes()` leaves the detoasted value in the current memory context.
     pub fn copy_bytes(&self, column: usize) -> Vec<u8> {
-        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the scan keeps the row's page
-        // pinned.
+        // SAFETY: callers pass the number of a bytea or text column that is not NULL, and the index scan pins the row's
+        // page.
         unsafe { copy_of(self.values[column]) }
     }
 }

@@ -9,21 +9,20 @@ use pgrx::pg_sys;
 pub(super) struct ScanState {
     pub desc: pg_sys::IndexScanDesc,
     pub slot: *mut pg_sys::TupleTableSlot,
-    // The snapshot is boxed to keep its address stable, because `desc` points to it.
+    // The snapshot is boxed to keep its address stable, because the scan descriptor points to it.
     pub snapshot: Box<pg_sys::SnapshotData>,
     index: usize,
     pub keys: usize,
 }
 
 impl ScanState {
-    /// Starts an index scan. `keys` is the number of scan keys. `index` is the index's position in `Layout::indexes`.
+    /// Starts a scan with the given number of scan keys, on the index at position `index` in `Layout::indexes`.
     ///
     /// # Safety
-    /// The table and the index `relation` must be open, and stay open longer than the returned value.
+    /// The scanned table and index must stay open until the returned `ScanState` is dropped.
     pub unsafe fn open(table: pg_sys::Relation, relation: pg_sys::Relation, index: usize, keys: usize) -> ScanState {
         let mut snapshot = Box::new(pg_sys::SnapshotData::default());
-        // SAFETY: the caller keeps the table and the index open, and the box with the snapshot lives as long as the
-        // scan.
+        // SAFETY: the caller keeps the table and the index open, and the `ScanState` owns the scan's snapshot.
         unsafe {
             let desc = begin_scan(table, relation, &mut *snapshot, keys as i32);
             let slot = pg_sys::table_slot_create(table, std::ptr::null_mut());
@@ -38,12 +37,12 @@ impl ScanState {
 
 impl Drop for ScanState {
     fn drop(&mut self) {
-        // Do not end the scan while unwinding, because PostgreSQL may already have released its page, and a second
-        // release raises an error.
+        // Do not end the index scan during a panic, because PostgreSQL may already have released the scan's buffer
+        // pins, and releasing a pin twice raises an error.
         if std::thread::panicking() {
             return;
         }
-        // SAFETY: `open` has created the slot and the scan descriptor, and only `drop` frees them.
+        // SAFETY: `ScanState::open` has created the tuple slot and the scan descriptor, and only `drop()` frees them.
         unsafe {
             pg_sys::ExecDropSingleTupleTableSlot(self.slot);
             pg_sys::index_endscan(self.desc);

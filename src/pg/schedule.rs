@@ -1,6 +1,6 @@
 //! The schedule of background workers: a table in shared memory with the time at which each database needs its next
-//! worker. The launcher, a process that starts queen's background workers, reads the schedule. Background workers and
-//! committing sessions change the time at which a database needs its next worker.
+//! worker. The launcher, a process that starts queen's background workers, reads the schedule. Background workers
+//! update the schedule, and so do sessions when they commit work for a later time, such as a timer.
 #![allow(unsafe_code)]
 
 use super::clock;
@@ -16,10 +16,10 @@ pub const LONGEST: Duration = Duration::from_secs(30);
 /// Time until the next background worker starts in a database without the extension. In a database without the
 /// extension, a background worker only checks whether the extension was installed.
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
-/// The start time (`due_at`) of an unused entry in the schedule.
+/// A time that never comes, stored in unused entries of the schedule so that they start no background worker.
 const NEVER: i64 = i64::MAX;
-/// Maximum number of databases that get background workers. In databases without a background worker, the sidecar or
-/// `queen.maintain()` must run maintenance.
+/// Maximum number of databases that get background workers. In databases without a background worker, queen's HTTP
+/// server or a call of `queen.maintain()` must run maintenance tasks, such as deleting old messages.
 const MAX_DATABASES: usize = 1024;
 
 #[repr(C)]
@@ -53,7 +53,7 @@ pub(super) fn size() -> usize {
 /// # Safety
 /// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
 pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: zeros are a valid state of the atomics, and `attach` is called once, before other processes exist.
+    // SAFETY: zeroed memory is a valid `Shared` struct, and this function runs once, before other processes exist.
     unsafe { SHARED = area.cast() }
     for entry in shared().iter().flat_map(|s| &s.entries) {
         entry.due_at.store(NEVER, SeqCst);
@@ -100,13 +100,13 @@ pub fn announce_worker(database: Oid) {
     }
 }
 
-/// Returns whether the launcher of background workers has started, which needs a preloaded library.
+/// Returns whether the launcher of background workers has started, which requires `shared_preload_libraries`.
 pub fn has_launcher() -> bool {
     shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
 }
 
-/// Schedules the database's next background worker to start at most `wait` from now. If the start time has changed,
-/// wakes the launcher and any running worker of the database.
+/// Schedules the database's next background worker to start within the given duration. If a database now needs its
+/// worker earlier than before, wakes the process that launches workers, and the database's running worker, if any.
 pub fn bring_forward(database: Oid, wait: Duration) {
     bring_forward_to(database, clock::now() + micros(wait));
 }
@@ -116,7 +116,7 @@ fn bring_forward_to(database: Oid, at: i64) {
         && entry.due_at.fetch_min(at, SeqCst) > at
     {
         for process in [&s.launcher, &entry.worker] {
-            // A worker must not wake itself, because it would then never sleep.
+            // A background worker that changes the schedule must not set its own latch, or it would never sleep.
             if let Some(slot) = (process.load(SeqCst) as usize).checked_sub(1).filter(|&slot| slot != my_slot()) {
                 set_latch(slot);
             }
@@ -124,12 +124,12 @@ fn bring_forward_to(database: Oid, at: i64) {
     }
 }
 
-/// Schedules the database's next background worker to start after the interval [`LONGEST`], even if it was due earlier.
+/// Schedules the database's next background worker to start in 30 seconds ([`LONGEST`]), even if it was due earlier.
 pub fn postpone(database: Oid) {
     postpone_by(database, LONGEST);
 }
 
-/// Schedules the database's next background worker to start after the interval [`WITHOUT_EXTENSION`].
+/// Schedules the next background worker of a database without the extension to start in one hour.
 pub fn postpone_without_extension(database: Oid) {
     postpone_by(database, WITHOUT_EXTENSION);
 }
@@ -163,9 +163,9 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
     all.into_iter().map(|(at, database)| (Oid::from(database), wait(at))).collect()
 }
 
-/// Called after the commit of a transaction that has used the broker. `due_at` is the time for which the transaction
-/// has requested a background worker, for example for a timer. Even if the transaction needs no background worker, its
-/// database is added to the schedule, because the extension may have been installed after the launcher started.
+/// Updates the schedule of background workers after the commit of a transaction that has used the broker. `due_at` is
+/// the time at which the committed transaction needs a worker, for example to push a scheduled message. Each session
+/// adds its database to the schedule even if it needs no worker, because the extension may have just been installed.
 pub fn committed(due_at: Option<i64>) {
     if due_at.is_some() || !IS_KNOWN.replace(true) {
         bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));

@@ -1,6 +1,6 @@
-//! Reserves shared memory if the library is preloaded. Sessions use the shared memory to wake waiting consumers, to
-//! store messages for each other, and to schedule background workers. The shared memory contains no data that must
-//! survive a crash.
+//! Reserves shared memory if the library is preloaded. Sessions use the shared memory to wake waiting consumers, to let
+//! one session write the pushes of several sessions, and to schedule background workers. The shared memory contains no
+//! data that must survive a crash.
 #![allow(unsafe_code)]
 
 use crate::pg::{append_offers, change_log, schedule, waiters};
@@ -12,7 +12,7 @@ static mut NEXT_STARTUP: pg_sys::shmem_startup_hook_type = None;
 /// Installs the hooks that reserve shared memory. PostgreSQL reserves shared memory only when it starts, so this
 /// function does nothing if a session loads the library later.
 pub fn register() {
-    // SAFETY: each hook calls the previously installed hook, and `register` runs once, before any backend exists.
+    // SAFETY: each hook calls the previously installed hook, and `register()` runs once, before any backend exists.
     unsafe {
         if !pg_sys::process_shared_preload_libraries_in_progress {
             return;
@@ -26,7 +26,7 @@ pub fn register() {
 
 #[pgrx::pg_guard]
 unsafe extern "C-unwind" fn request() {
-    // SAFETY: the previously installed hook runs first, as PostgreSQL requires.
+    // SAFETY: another extension's `shmem_request_hook`, if any, is called first, as PostgreSQL requires.
     unsafe {
         if let Some(next) = NEXT_REQUEST {
             next();
@@ -39,7 +39,7 @@ unsafe extern "C-unwind" fn request() {
 
 #[pgrx::pg_guard]
 unsafe extern "C-unwind" fn startup() {
-    // SAFETY: the previously installed hook runs first, and each module gets an area of the size that it has requested.
+    // SAFETY: the previous `shmem_startup_hook` runs first, and each module gets as much shared memory as it requested.
     unsafe {
         if let Some(next) = NEXT_STARTUP {
             next();

@@ -1,5 +1,5 @@
 //! Runs SQL statements with the rights of the extension's owner and a fixed search path. Pushes, pops and
-//! acknowledgments use [`super::table`] instead, because SQL statements are too slow for them.
+//! acknowledgments access tables directly through [`super::table`], because SQL statements are too slow for them.
 #![allow(unsafe_code)]
 
 use crate::pg::memory_context::TemporaryContext;
@@ -18,8 +18,7 @@ struct AsOwner {
 
 impl AsOwner {
     fn enter() -> AsOwner {
-        // SAFETY: `drop` restores the user and the settings that `enter` changes. After an error, PostgreSQL restores
-        // the user and the settings.
+        // SAFETY: the previous user and `search_path` are restored by `AsOwner::drop`, or by PostgreSQL after an error.
         unsafe {
             let namespace = pg_sys::get_namespace_oid(c"queen".as_ptr(), false);
             let tuple = pg_sys::SearchSysCache1(pg_sys::SysCacheIdentifier::NAMESPACEOID as i32, namespace.into());
@@ -49,9 +48,9 @@ impl AsOwner {
 
 impl Drop for AsOwner {
     fn drop(&mut self) {
-        // After an error, PostgreSQL restores the user and the settings that `enter` has changed.
+        // After an error, PostgreSQL's rollback restores the session's previous user and `search_path`.
         if !std::thread::panicking() {
-            // SAFETY: these calls restore the values that `enter` has replaced.
+            // SAFETY: these calls restore the user and the `search_path` that were in effect before `AsOwner::enter`.
             unsafe {
                 pg_sys::AtEOXact_GUC(false, self.guc);
                 pg_sys::SetUserIdAndSecContext(self.user, self.context);
@@ -65,27 +64,27 @@ pub fn uuid(id: u128) -> Uuid {
 }
 
 /// Converts microseconds since 2000-01-01 UTC to a `timestamptz` argument of a statement. `i64::MIN` and `i64::MAX`
-/// become `-infinity` and `infinity`.
+/// become the timestamps `-infinity` and `infinity`.
 pub fn time(micros: i64) -> DatumWithOid<'static> {
     // SAFETY: PostgreSQL stores a timestamptz as microseconds.
     unsafe { DatumWithOid::new(micros, pg_sys::TIMESTAMPTZOID) }
 }
 
-/// Runs `work` with an SPI connection as the extension's owner. Also makes the transaction's commit wait until all its
-/// changes are on disk.
+/// Runs a closure with an SPI connection as the extension's owner, and makes the transaction's commit wait until all
+/// its changes are on disk.
 pub fn as_owner<T>(work: impl FnOnce(&mut SpiClient<'_>) -> T) -> T {
     super::transaction::require_durable();
     let _owner = AsOwner::enter();
     pgrx::Spi::connect_mut(|client| work(client))
 }
 
-/// Runs `work` with a read-only SPI connection as the extension's owner. Also works on a standby server.
+/// Runs a closure with a read-only SPI connection as the extension's owner, on a primary or a standby server.
 pub fn read_as_owner<T>(work: impl FnOnce(&SpiClient<'_>) -> T) -> T {
     let _owner = AsOwner::enter();
     pgrx::Spi::connect(|client| work(client))
 }
 
-/// Runs a statement as the extension's owner. If the statement fails, the error message begins with `task`.
+/// Runs a SQL statement as the extension's owner. The argument `task` names the statement's purpose in error messages.
 pub fn execute(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
     as_owner(|client| client.update(statement, None, args).map(|rows| rows.len() as i64))
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
@@ -103,7 +102,7 @@ pub fn query<T>(
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
-/// Runs a read-only query as the extension's owner, and returns its rows. Also works on a standby server.
+/// Runs a read-only query as the extension's owner, and returns its rows, on a primary or a standby server.
 pub fn select<T>(
     task: &str,
     statement: &str,
@@ -148,7 +147,7 @@ impl Prepared {
     }
 }
 
-/// Reads a `uuid` from a result column. Returns `None` for NULL.
+/// Reads a `uuid` from a result column, or returns `None` if the column is NULL.
 pub fn read_id(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<u128>> {
     Ok(value.value::<Uuid>()?.map(|id| u128::from_be_bytes(*id.as_bytes())))
 }
@@ -158,8 +157,8 @@ pub fn read_time(value: &SpiHeapTupleDataEntry<'_>) -> Result<Option<i64>> {
     Ok(value.value::<TimestampWithTimeZone>()?.map(i64::from))
 }
 
-/// Reads all rows of a result. Calls `read` for each row, and then frees the row's memory, which PostgreSQL would
-/// otherwise keep until the transaction ends. The result of `read` must not point to the row's memory.
+/// Converts each row of a query result with the closure `read`, and then frees the row's memory, which PostgreSQL would
+/// otherwise keep until the transaction ends. A converted row must not point into PostgreSQL's memory.
 fn read_rows<T>(rows: SpiTupleTable<'_>, mut read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>) -> Result<Vec<T>> {
     // Use two nested memory contexts, because pgrx copies values into the parent of the current memory context.
     let above = TemporaryContext::new();

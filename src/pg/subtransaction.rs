@@ -9,8 +9,8 @@ use std::panic::AssertUnwindSafe;
 
 pub enum Failure<E> {
     Returned(E),
-    /// PostgreSQL or this library raised an error. The field `cause` keeps the caught error, so that the caller can
-    /// raise it again.
+    /// PostgreSQL or this library raised an error inside the subtransaction. The field `cause` keeps the caught error,
+    /// so that the caller can raise it again.
     Raised {
         sqlstate: String,
         message: String,
@@ -27,11 +27,11 @@ impl Failure<crate::error::Error> {
     }
 }
 
-/// Runs `work` in a subtransaction, which is rolled back if `work` fails. If the user cancels the query, rolls back the
-/// subtransaction, and raises the cancellation error again, so that the whole query ends.
+/// Runs a closure in a subtransaction, which is rolled back if the closure fails. If the user cancels the query, rolls
+/// back the subtransaction, and raises the cancellation error again, so that the whole query ends.
 pub fn attempt<T, E>(work: impl FnOnce() -> Result<T, E>) -> Result<T, Failure<E>> {
-    // SAFETY: every path ends the subtransaction and restores memory context and resource owner, as PL/pgSQL does
-    // around an exception block.
+    // SAFETY: every code path ends the subtransaction and restores the caller's memory context and resource owner, as
+    // PL/pgSQL does around an exception block.
     unsafe {
         let context = pg_sys::CurrentMemoryContext;
         let owner = pg_sys::CurrentResourceOwner;

@@ -12,8 +12,7 @@ use pgrx::pg_sys::{self, Datum};
 use std::cell::{OnceCell, RefCell};
 
 /// An open table, whose indexes are opened when a caller needs them. Dropping this value closes the table and its
-/// indexes, but does not release their locks. As after a SQL statement, PostgreSQL releases the locks when the
-/// transaction ends.
+/// indexes, but does not release their locks. PostgreSQL releases table and index locks when the transaction ends.
 pub struct Table {
     pub(super) rel: pg_sys::Relation,
     layout: &'static Layout,
@@ -21,7 +20,7 @@ pub struct Table {
     indexes: Vec<OnceCell<pg_sys::Relation>>,
     /// Number of columns of the table, including columns that an administrator has added or dropped.
     columns: usize,
-    /// States of finished scans, which later scans of the same index use again.
+    /// PostgreSQL's data structures of finished index scans, kept so that later scans of the same index can reuse them.
     idle: RefCell<Vec<ScanState>>,
     writer: OnceCell<TableWriter>,
 }
@@ -39,8 +38,8 @@ impl Table {
             while rel.is_null() {
                 rel = pg_sys::try_table_open(layout.oid(0), pg_sys::RowExclusiveLock as pg_sys::LOCKMODE);
                 if rel.is_null() {
-                    // The extension was dropped while this transaction waited for the lock. Search for the table again,
-                    // because the extension may have been created again.
+                    // The extension was dropped while this transaction waited to lock one of its tables. Search for the
+                    // table again, because the extension may have been created again.
                     layout.forget_oid();
                 }
             }
@@ -74,8 +73,8 @@ impl Table {
     }
 
     fn writer(&self) -> &TableWriter {
-        // SAFETY: the table stays open and locked as long as the writer exists, because `Table::drop` drops the writer
-        // before it closes the table.
+        // SAFETY: the table stays open and locked as long as its `TableWriter` exists, because `Table::drop` drops the
+        // writer before it closes the table.
         self.writer.get_or_init(|| unsafe { TableWriter::open(self.rel, self.layout.columns) })
     }
 
@@ -85,14 +84,14 @@ impl Table {
     }
 
     /// Inserts the new version of a row, whose old version the caller deletes. Passes PostgreSQL's "index unchanged"
-    /// hint, so that the index entries of old versions are removed earlier.
+    /// hint, so that B-tree indexes remove the entries of dead row versions without waiting for VACUUM.
     pub fn insert_next_state(&self, row: &[Value<'_>]) -> Tid {
         self.put(row, Insertion::NextState).0
     }
 
-    /// Updates a row without adding index entries. No indexed column may change, and the caller must have locked the
-    /// row. Does nothing and returns `false` if the row's page has no space for the new version, or if the table has
-    /// row triggers. If the result is `false`, the caller inserts a new row and deletes the old one.
+    /// Updates a row within its page (a HOT update). The caller must have locked the row, and must not change an
+    /// indexed column. Does nothing and returns `false` if the row's page has no space for the new version, or if the
+    /// table has row triggers. If a row cannot be updated in place, the caller must delete it and insert a new one.
     pub fn update_in_place(&self, tid: Tid, row: &[Value<'_>]) -> bool {
         // SAFETY: callers pass a row of this table, and values with the types of the table's columns.
         unsafe {
@@ -110,8 +109,8 @@ impl Table {
         }
     }
 
-    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false`
-    /// and inserts no row if the key exists, or if another transaction is inserting or deleting it.
+    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false` if
+    /// a row with the same unique key exists, even one that another transaction is still inserting or deleting.
     pub fn insert_new(&self, row: &[Value<'_>]) -> bool {
         let (mut tid, new) = self.put(row, Insertion::IfUnique(self.index(0)));
         if !new {
@@ -125,7 +124,7 @@ impl Table {
     }
 
     fn put(&self, row: &[Value<'_>], insertion: Insertion) -> (Tid, bool) {
-        // SAFETY: the values have the types of the table's columns, and stay valid until the closure returns.
+        // SAFETY: the new row's values have the types of the table's columns, and stay valid during the insert.
         self.with_values(row, |values| unsafe { self.writer().insert(values, insertion) })
     }
 
@@ -158,8 +157,8 @@ impl Table {
         self.lock_row(tid, None, strength, if_locked)
     }
 
-    /// Locks a row at a position that was read in an earlier transaction. Returns `Gone` if the row was deleted and
-    /// another row has taken its position. `key` is the value of the row's first column, which must be a bigint.
+    /// Locks a row by a TID that was read in an earlier transaction. Another row may have reused the TID, so the result
+    /// is [`Lock::Gone`] unless the row's first column, which must be a bigint, equals the argument `key`.
     pub fn lock_key(&self, tid: Tid, key: i64, strength: Strength, if_locked: IfLocked) -> Lock {
         self.lock_row(tid, Some(key), strength, if_locked)
     }
@@ -173,7 +172,7 @@ impl Table {
             IfLocked::Wait => pg_sys::LockWaitPolicy::LockWaitBlock,
             IfLocked::Skip => pg_sys::LockWaitPolicy::LockWaitSkip,
         };
-        // SAFETY: `heap_lock_tuple` reads `t_self`, sets `t_data`, and returns the row's page pinned.
+        // SAFETY: `heap_lock_tuple` needs only the row's TID, and returns a pointer to the row in a page that it pins.
         unsafe {
             pg_sys::CommandCounterIncrement();
             // Pin the row's page, so that VACUUM cannot remove the row between `has_row` and `heap_lock_tuple`.
@@ -216,15 +215,14 @@ impl Table {
 
 impl Drop for Table {
     fn drop(&mut self) {
-        // After an error, `drop` must not call PostgreSQL: releasing a page twice would raise another error, which ends
-        // the process. PostgreSQL releases the table's resources when it rolls back the transaction or subtransaction.
+        // After an error, `drop` must not call PostgreSQL: releasing a buffer pin twice would raise another error,
+        // which ends the process. PostgreSQL closes open tables itself when it rolls back the (sub)transaction.
         if std::thread::panicking() {
             return;
         }
         self.idle.borrow_mut().clear();
         drop(self.writer.take());
-        // SAFETY: `open` has opened the table, and `index` has opened its indexes. Table and indexes are closed once,
-        // after all scans have ended.
+        // SAFETY: this `Table` has opened the table and its indexes, and closes them once, after their scans ended.
         unsafe {
             for index in self.indexes.iter().filter_map(OnceCell::get) {
                 pg_sys::index_close(*index, pg_sys::NoLock as pg_sys::LOCKMODE);
@@ -274,13 +272,13 @@ impl Page {
 impl Drop for Page {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            // SAFETY: `pin` has pinned the page once.
+            // SAFETY: `Page::pin` has pinned the page, and only `drop()` releases that pin.
             unsafe { pg_sys::ReleaseBuffer(self.0) }
         }
     }
 }
 
-/// The tables that one SQL function uses. Each table is opened on first use.
+/// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
     slots: [OnceCell<RefCell<Table>>; 13],

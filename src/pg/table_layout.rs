@@ -5,12 +5,12 @@ use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// The names of a table in `sql/20-tables.sql` and of its indexes. Scans select an index by its position in `indexes`.
+/// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
 pub struct Layout {
     pub name: &'static CStr,
     pub columns: usize,
     pub indexes: &'static [&'static CStr],
-    /// Cached oids of the table and its indexes. An oid is 0 until it was looked up.
+    /// Cached oids of the table and its indexes, each 0 until it has been looked up in the catalog.
     oids: [AtomicU32; 5],
 }
 
@@ -61,7 +61,7 @@ unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _h
 
 /// When the library is loaded, registers the callback that clears the cached oids of tables and indexes.
 pub fn register() {
-    // SAFETY: the callback is a plain function that is never freed.
+    // SAFETY: the pointer to the function `forget_oids` stays valid until the process ends.
     unsafe {
         let cache = pg_sys::SysCacheIdentifier::RELNAMENSP as i32;
         pg_sys::CacheRegisterSyscacheCallback(cache, Some(forget_oids), Datum::null());
@@ -112,7 +112,7 @@ fn oid_of(name: &CStr) -> Oid {
     oid
 }
 
-/// Returns the next value of one of the extension's sequences. The current user needs no privileges for the sequence.
+/// Returns the next value of one of the extension's sequences, without checking the current user's privileges.
 pub fn next_value(sequence: &CStr) -> i64 {
     unsafe extern "C-unwind" {
         fn nextval_internal(relid: Oid, check_permissions: bool) -> i64;

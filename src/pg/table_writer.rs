@@ -14,17 +14,17 @@ use std::ffi::{CStr, c_char};
 pub(super) enum Insertion {
     /// If a row with the same key exists, the insertion raises the error 23505.
     New,
-    /// The inserted row is the new version of a row that the caller deletes, and has nearly the same index keys.
-    /// PostgreSQL removes the entries of old row versions before it splits an index page, so the index does not grow.
+    /// The inserted row replaces a row that the caller deletes and whose index keys are similar. To avoid index bloat,
+    /// the insert asks PostgreSQL to remove the entries of dead rows before it splits an index page.
     NextState,
-    /// Reports a duplicate key in this unique index, instead of waiting for another transaction or raising an error.
+    /// The insert returns whether the given unique index already has the row's key, and neither waits nor fails if so.
     IfUnique(pg_sys::Relation),
 }
 
-/// The indexes that need entries for a written row.
+/// Selects which of a table's indexes get new entries after a row was inserted or updated.
 enum Indexes {
     All,
-    /// Only BRIN indexes need new entries, because the row was updated in place (PostgreSQL 16 and later).
+    /// Only BRIN indexes need new entries, because the row's update was a HOT update (PostgreSQL 16 and later).
     Summarizing,
 }
 
@@ -32,7 +32,7 @@ enum Indexes {
 /// PostgreSQL 15 has a `bool` instead of the type `TU_UpdateIndexes`.
 const TU_SUMMARIZING: u32 = 2;
 
-/// The executor's state for writing to one table.
+/// The state that PostgreSQL's executor needs for writing to one table.
 pub(super) struct TableWriter {
     estate: *mut pg_sys::EState,
     relation: *mut pg_sys::ResultRelInfo,
@@ -40,22 +40,22 @@ pub(super) struct TableWriter {
 }
 
 impl TableWriter {
-    /// Opens and locks all indexes of the table. `columns` is the number of columns that the broker writes. Raises the
-    /// error 55000 if the table has triggers, constraints or columns that the broker does not support.
+    /// Opens and locks all indexes of the table. The argument `columns` is the table's expected column count. Raises
+    /// the error 55000 if the table has triggers, constraints or columns that the broker does not support.
     ///
     /// # Safety
-    /// The relation must be open and locked, and stay open longer than the writer.
+    /// The table must be locked, and must stay open until the `TableWriter` is dropped.
     pub unsafe fn open(table: pg_sys::Relation, columns: usize) -> TableWriter {
-        // SAFETY: the caller guarantees an open and locked relation. The executor's state owns the memory of `relation`
-        // and `slot`.
+        // SAFETY: the caller guarantees an open and locked relation. The `ResultRelInfo` and the tuple slot are
+        // allocated in the memory context of the `EState`, so they live as long as the `EState`.
         unsafe {
             refuse_unsupported(table, columns);
             let estate = pg_sys::CreateExecutorState();
             let context = pg_sys::MemoryContextSwitchTo((*estate).es_query_cxt);
             let relation = pg_sys::palloc0(size_of::<pg_sys::ResultRelInfo>()).cast::<pg_sys::ResultRelInfo>();
             (*relation).type_ = pg_sys::NodeTag::T_ResultRelInfo;
-            // Call `InitResultRelInfo` only if the table has row triggers, because it copies all triggers, which is too
-            // slow for each push.
+            // Call `InitResultRelInfo` only if the table has row triggers, because it copies all trigger definitions,
+            // which would slow down every push of a message.
             if has_row_triggers(table) {
                 pg_sys::InitResultRelInfo(relation, table, 0, std::ptr::null_mut(), 0);
             } else {
@@ -74,17 +74,17 @@ impl TableWriter {
     }
 
     /// Inserts a row. If `values` has fewer values than the table has columns, the last columns become NULL. Returns
-    /// the position of the row, and whether its key is new.
+    /// the inserted row's TID, and a flag that is `false` if the row duplicates a unique key.
     ///
     /// With [`Insertion::IfUnique`], a key counts as a duplicate even if the existing row is uncommitted. For a
-    /// duplicate key, `insert` fires no triggers, and the caller must delete the inserted row. Violating any other
-    /// unique constraint still raises the error 23505.
+    /// duplicate key, this function still writes the row to the heap, but fires no triggers, and the caller must delete
+    /// the row. A duplicate in a unique index that `IfUnique` does not name raises the error 23505.
     ///
     /// # Safety
     /// The values must have the types of the table's columns.
     pub unsafe fn insert(&self, values: &[Option<Datum>], insertion: Insertion) -> (Tid, bool) {
         let unique = if let Insertion::IfUnique(index) = insertion { Some(index) } else { None };
-        // SAFETY: the caller passes values of the table's columns.
+        // SAFETY: the caller guarantees that the row's values have the types of the table's columns.
         unsafe {
             let slot = self.fill_slot(values);
             pg_sys::simple_table_tuple_insert((*self.relation).ri_RelationDesc, slot);
@@ -105,15 +105,15 @@ impl TableWriter {
     /// # Safety
     /// `tid` must be a row of this table, and `values` must have the types of its columns.
     pub unsafe fn update(&self, mut tid: Tid, values: &[Option<Datum>]) {
-        // SAFETY: the caller passes a row and values of this table. The snapshot argument may be null, because heap
-        // tables ignore it.
+        // SAFETY: the caller passes the TID of a row of this table, and values of the columns' types. The snapshot
+        // argument of `simple_table_tuple_update` may be null, because heap tables ignore it.
         unsafe {
             let slot = self.fill_slot(values);
             let mut indexes = Default::default();
             let snapshot = std::ptr::null_mut();
             pg_sys::simple_table_tuple_update((*self.relation).ri_RelationDesc, &mut tid, slot, snapshot, &mut indexes);
             // An update that was not HOT needs new index entries. An update cannot be HOT if other transactions have
-            // filled the page, or if an administrator has indexed a changed column.
+            // filled the row's page, or if an administrator has indexed a changed column.
             match indexes as u32 {
                 0 => {}
                 TU_SUMMARIZING => _ = self.insert_index_entries(true, None, Indexes::Summarizing),
@@ -127,7 +127,7 @@ impl TableWriter {
     /// # Safety
     /// The values must have the types of the table's columns.
     pub unsafe fn size_of(&self, values: &[Option<Datum>]) -> usize {
-        // SAFETY: the caller passes values of the table's columns.
+        // SAFETY: the caller guarantees that the row's values have the types of the table's columns.
         unsafe {
             let slot = self.fill_slot(values);
             let descriptor = (*slot).tts_tupleDescriptor;
@@ -141,7 +141,7 @@ impl TableWriter {
     /// columns, the last columns become NULL.
     unsafe fn fill_slot(&self, values: &[Option<Datum>]) -> *mut pg_sys::TupleTableSlot {
         let slot = self.slot;
-        // SAFETY: the slot has a column for each value, because `open` has checked the number of columns.
+        // SAFETY: the tuple slot has a column for each value, because `TableWriter::open` has checked the column count.
         unsafe {
             pg_sys::ExecClearTuple(slot);
             for n in 0..(*(*slot).tts_tupleDescriptor).natts as usize {
@@ -155,14 +155,14 @@ impl TableWriter {
 
     /// Inserts index entries for the row in the writer's tuple slot. `same_keys` tells the indexes that the row
     /// replaces an older version with nearly the same index keys. Returns the constraints that PostgreSQL must check
-    /// again at commit, and whether the index `unique` already has the row's key.
+    /// again at commit, and whether the given unique index already has the row's key.
     unsafe fn insert_index_entries(
         &self,
         same_keys: bool,
         unique: Option<pg_sys::Relation>,
         #[cfg_attr(feature = "pg15", allow(unused_variables))] indexes: Indexes,
     ) -> (*mut pg_sys::List, bool) {
-        // SAFETY: the slot contains the row that was just written.
+        // SAFETY: the writer's tuple slot contains the row that was just inserted or updated.
         unsafe {
             let mut conflict = false;
             let recheck = pg_sys::ExecInsertIndexTuples(
@@ -220,8 +220,8 @@ impl TableWriter {
 
     /// Runs a closure that collects `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
-        // Triggers can write to tables outside the broker, so the transaction must keep its locks until its commit is
-        // on disk.
+        // Triggers can write to an application's tables, whose changes must stay invisible until they are durable, so
+        // keep the broker from releasing this transaction's locks before the commit is on disk.
         transaction::note_foreign_write();
         // SAFETY: these calls begin and end the collection of trigger events, as PostgreSQL's executor does for each
         // statement.
@@ -237,7 +237,7 @@ impl Drop for TableWriter {
     fn drop(&mut self) {
         // After an error, PostgreSQL frees the executor's state itself.
         if !std::thread::panicking() {
-            // SAFETY: `open` has created `estate`, which is freed once.
+            // SAFETY: `TableWriter::open` has created the executor state, and only `drop()` frees it.
             unsafe {
                 pg_sys::ExecResetTupleTable((*self.estate).es_tupleTable, false);
                 pg_sys::ExecCloseResultRelations(self.estate);
@@ -265,13 +265,13 @@ pub(super) unsafe fn has_row_triggers(table: pg_sys::Relation) -> bool {
     }
 }
 
-/// Raises the error 55000 if a trigger, a constraint or an added column could change or refuse the broker's rows.
-/// `columns` is the number of columns that the broker writes.
+/// Raises the error 55000 if a trigger, a constraint or an added column could change or refuse the broker's rows. The
+/// argument `columns` is the number of columns that the broker expects the table to have.
 ///
 /// # Safety
 /// The table must be open.
 unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize) {
-    // SAFETY: the caller guarantees an open table, and its description lives as long as the table is open.
+    // SAFETY: the caller guarantees an open table, and its tuple descriptor lives as long as the table is open.
     unsafe {
         let name = name_of((*(*table).rd_rel).relname.data.as_ptr());
         let triggers = (*table).trigdesc;
@@ -332,8 +332,8 @@ fn refuse(message: String, hint: String) -> ! {
 }
 
 /// # Safety
-/// `name` must point to a name in a PostgreSQL catalog.
+/// `name` must point to a zero-terminated identifier, such as a table name from `pg_class`.
 unsafe fn name_of(name: *const c_char) -> String {
-    // SAFETY: the caller guarantees a catalog name, which ends with a zero byte.
+    // SAFETY: the caller guarantees that the pointer refers to a zero-terminated string.
     unsafe { CStr::from_ptr(name) }.to_string_lossy().into_owned()
 }

@@ -4,12 +4,12 @@
 use crate::pg::datum::Value;
 use pgrx::pg_sys::{self, Datum};
 
-/// Reads any text that PostgreSQL accepts as a `timestamptz`. Returns `None` if PostgreSQL refuses the text.
+/// Reads any text that PostgreSQL accepts as a `timestamptz`. Returns `None` if `text` is not a valid timestamp.
 pub fn parse(text: &str) -> Option<i64> {
     let c = std::ffi::CString::new(text).ok()?;
     pgrx::PgTryBuilder::new(|| {
-        // SAFETY: `timestamptz_in` reads a C string. `timestamptz_in` changes no data, so its errors can be caught
-        // without a subtransaction.
+        // SAFETY: `timestamptz_in` gets a valid C string and changes no data, so its errors can be caught without a
+        // subtransaction.
         let arguments = [Some(Datum::from(c.as_ptr())), Some(Datum::from(0usize)), Some(Datum::from(-1i32))];
         unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_in, &arguments) }.map(|d| d.value() as i64)
     })
@@ -17,10 +17,10 @@ pub fn parse(text: &str) -> Option<i64> {
     .execute()
 }
 
-/// Returns the start of the day that contains this time, in the session's time zone.
+/// Returns the start of the day that contains the timestamp `micros`, in the session's time zone.
 pub fn midnight(micros: i64) -> i64 {
     let arguments = [Value::Text("day").datum(), Value::Time(micros).datum()];
-    // SAFETY: the arguments are a text and a timestamptz.
+    // SAFETY: `timestamptz_trunc` gets the argument types that it expects, `text` and `timestamptz`.
     let start = unsafe { pgrx::direct_function_call_as_datum(pg_sys::timestamptz_trunc, &arguments) };
     start.map_or(micros, |datum| datum.value() as i64)
 }

@@ -1,16 +1,15 @@
 //! Records facts about the running transaction, such as whether it has appended messages to a partition. When the
-//! transaction ends, this module calls the broker ([`Callbacks`]), decides whether the commit waits for the disk, and
+//! transaction ends, this module runs the broker's [`Callbacks`], decides whether the commit waits for the disk, and
 //! wakes waiting consumers.
 //!
 //! **Early lock release.** PostgreSQL normally holds locks until the commit record is on disk. Each push locks its
-//! partition, so producers would wait for each other's disk writes. If a partition is contended, a transaction that
-//! pushes releases its locks before its commit record is on disk. The client of the push still gets its response
+//! partition, so with a normal commit, producers wait for each other's disk writes. If a partition is contended, a
+//! transaction that pushes releases its locks before its commit record is on disk. A producer still gets its response
 //! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
-//! consumer's commit cannot reach the disk before the push that it has read. A transaction that pushes does not release
-//! its locks early in three cases:
-//! - The transaction did not have to wait for a partition's lock. Without contention, releasing locks early only costs
-//!   time.
-//! - Code outside the broker has also written data, which must stay invisible until it is durable.
+//! consumer's commit cannot reach the disk before the push that it has read. A push keeps its locks until its commit is
+//! on disk in three cases:
+//! - The push did not have to wait for a partition's lock, so releasing locks early would only cost time.
+//! - The transaction has also written application data, which must stay invisible until it is durable.
 //! - The commit of the push has to wait for a synchronous standby. Releasing locks before the standby has confirmed
 //!   could let consumers get a message that a failover loses.
 //!
@@ -18,10 +17,10 @@
 //! loses the commit of a pop, the popped messages are delivered again.
 //!
 //! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
-//! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. A session whose commit can
-//! still fail ([`may_still_fail`]) does not let another session store its messages ([`append_offers`]), because its
-//! rollback could not remove them. If another library's commit callback writes data after queen's has run, the
-//! transaction keeps its locks until the commit record is on disk.
+//! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. If a push can fail after
+//! queen's commit callback ([`may_still_fail`]), it never lets a concurrent push write its messages
+//! ([`append_offers`]), because its rollback could not remove them. If another library's commit callback writes data
+//! after queen's has run, the transaction keeps its locks until the commit record is on disk.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
@@ -38,9 +37,9 @@ pub struct Callbacks {
     /// Called when the transaction is about to be prepared for a two-phase commit. If the callback returns an error,
     /// the transaction rolls back.
     pub before_prepare: fn() -> Result<()>,
-    /// Called when the transaction was rolled back or prepared, before the callback `ended`.
+    /// Called after a rollback or `PREPARE TRANSACTION`, before [`Callbacks::ended`] is called.
     pub rolled_back: fn(),
-    /// Called when the transaction was committed, rolled back or prepared.
+    /// Called after every commit, rollback or `PREPARE TRANSACTION`.
     pub ended: fn(),
     /// Called with the nesting level of a savepoint that was released.
     pub savepoint_released: fn(i32),
@@ -66,14 +65,14 @@ struct State {
     had_to_wait: bool,
     /// Whether the broker has written something that must survive a crash, such as an acknowledgment.
     must_be_durable: bool,
-    /// How often this transaction has locked a queue to keep it from being dropped.
+    /// The number of locks that this transaction has taken to keep queues from being dropped.
     queue_locks: usize,
     partitions: Vec<i64>,
-    /// The messages that this transaction has stored for other sessions.
+    /// The messages that this transaction has appended on behalf of sessions that were waiting for the same partition.
     written: Vec<append_offers::Written>,
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(i64, usize)>,
-    /// Time for which this transaction has requested a background worker, in microseconds since 2000-01-01 UTC.
+    /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
     worker_due_at: Option<i64>,
     /// Whether this module must flush the commit record after PostgreSQL has released the locks.
     flush_later: bool,
@@ -94,8 +93,7 @@ fn wal_records() -> i64 {
     unsafe { pg_sys::pgWalUsage.wal_records }
 }
 
-/// Checks whether code outside the broker has written data in this transaction. Called at the start of each SQL
-/// function.
+/// At the start of each of queen's SQL functions, checks whether other code has written data in this transaction.
 pub fn begin_call() {
     with(|s| {
         if !s.active {
@@ -121,14 +119,14 @@ pub fn note_append(pid: i64) {
     });
 }
 
-/// Records the messages stored for other sessions, so that these sessions are notified when this transaction ends.
+/// Records that this transaction has appended the messages of waiting pushes, so that it notifies them when it ends.
 pub fn note_append_for(written: append_offers::Written) {
     with(|s| s.written.push(written));
 }
 
 /// Returns whether the client has started a transaction block, which can stay open after the current statement.
 pub fn is_block() -> bool {
-    // SAFETY: the function only reads the state of this backend.
+    // SAFETY: `IsTransactionBlock` only reads the state of this backend.
     unsafe { pg_sys::IsTransactionBlock() }
 }
 
@@ -203,7 +201,7 @@ pub fn nothing_written() -> bool {
     no_xid && with(|s| !s.has_foreign_writes && !s.has_appended && !s.must_be_durable)
 }
 
-/// Counts one more queue lock for this transaction, and returns the new total.
+/// Increments and returns the number of locks that this transaction has taken on queues.
 pub fn count_queue_lock() -> usize {
     with(|s| {
         s.queue_locks += 1;
@@ -262,7 +260,7 @@ pub fn register(callbacks: &'static Callbacks) {
              a commit; put queen first"
         );
     }
-    // SAFETY: the callbacks are guarded functions that are never freed.
+    // SAFETY: `callbacks` is never freed, and the registered functions run fallible code inside `guarded()`.
     unsafe {
         pg_sys::RegisterXactCallback(Some(on_transaction), callbacks);
         pg_sys::RegisterSubXactCallback(Some(on_subtransaction), callbacks);
@@ -270,7 +268,8 @@ pub fn register(callbacks: &'static Callbacks) {
     }
 }
 
-/// Runs `work` in a PostgreSQL callback. If `work` returns an error, raises it after all Rust destructors have run.
+/// Runs `work` as the body of a callback that PostgreSQL has called. If `work` returns an error, raises it after all
+/// Rust destructors have run.
 fn guarded(work: impl FnOnce() -> Result<()>) {
     // SAFETY: only the outermost function of a PostgreSQL callback calls `guarded`, and all values with destructors
     // live inside `work`.
@@ -317,22 +316,22 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     }
 }
 
-/// Forgets the ended transaction, except what remains to do after its locks are released: waking consumers and flushing
-/// the commit record.
+/// Resets [`State`] when a transaction ends, but keeps what [`on_release`] needs to wake consumers and to flush the
+/// commit record.
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
     with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
 
-/// Runs `work` with a snapshot when the transaction is about to end. Writes by `work` count as the broker's own, so
-/// they do not force the transaction to keep its locks until the commit is on disk.
+/// Runs `work` with a snapshot when the transaction is about to end. Unlike writes by the application, writes by the
+/// closure `work` do not force the transaction to keep its locks until the commit is on disk.
 pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     begin_call();
-    // SAFETY: the transaction is still running, and this function pops the snapshot after `work`. `work` needs the
-    // snapshot to use SPI, and to read TOAST values.
+    // SAFETY: the transaction is still running, and this function pops the snapshot after `work`. The closure `work`
+    // needs a snapshot to use SPI, and to read TOAST values.
     unsafe { pg_sys::PushActiveSnapshot(pg_sys::GetTransactionSnapshot()) };
     let outcome = work();
-    // SAFETY: this function has pushed the snapshot above.
+    // SAFETY: the active snapshot is the one that this function has pushed with `PushActiveSnapshot`.
     unsafe { pg_sys::PopActiveSnapshot() };
     end_call();
     outcome
@@ -345,8 +344,8 @@ fn choose_commit(early_lock_release: fn() -> bool) {
         if !s.active || s.has_foreign_writes || wal_records() != s.wal_records_seen {
             return;
         }
-        // SAFETY: `synchronous_commit` is a global variable of this process, which has only one thread. `restore`
-        // resets `synchronous_commit` at the end of this transaction.
+        // SAFETY: `synchronous_commit` is a global variable of this process, which has only one thread. The function
+        // `restore` resets `synchronous_commit` at the end of this transaction.
         unsafe {
             let level = pg_sys::synchronous_commit;
             if level == pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32 {
@@ -405,7 +404,7 @@ unsafe extern "C-unwind" fn on_release(
     if !is_top_level || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS {
         return;
     }
-    // Wake consumers only now, because their pops may need the locks that this transaction has held.
+    // Wake consumers only after this transaction has released its locks, because their pops may need the same locks.
     let changed_queues = with(|s| std::mem::take(&mut s.wake));
     waiters::wake(&changed_queues);
     change_log::record(changed_queues.iter().map(|(qid, _)| *qid));

@@ -1,6 +1,6 @@
-//! Finds a row by a unique key, usually without reading the index. Each backend remembers where it has found the row,
-//! and looks there first. A remembered position needs no invalidation, because each lookup checks that the row at this
-//! position is current and has the wanted key.
+//! Finds a row by a unique key, usually without reading the index. Each backend remembers the physical position of each
+//! row that it has found, and looks there first. A cached row position (TID) needs no invalidation, because each lookup
+//! checks that the row at this position is current and has the wanted key.
 #![allow(unsafe_code)]
 
 use crate::pg::datum::Value;
@@ -16,12 +16,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const MAX_POSITIONS: usize = 50_000;
 
 thread_local! {
-    /// Maps a hash of a table and a key to the position at which this backend last found the row.
+    /// Maps a hash of a table's OID and a unique key to the TID at which this backend last found the row with that key.
     static POSITIONS: RefCell<HashMap<u64, Tid>> = RefCell::default();
 }
 
-/// One column of a unique key: its number in the table (counted from 0), and the wanted value. The column must be NOT
-/// NULL.
+/// One column of a unique key: its number in the table (counted from 0), and the wanted value. Every column of the key
+/// must be NOT NULL.
 #[derive(Clone, Copy)]
 pub enum KeyColumn<'a> {
     Int8(usize, i64),
@@ -59,7 +59,7 @@ impl Table {
     /// Finds a row like [`Table::find`], but is faster for rows that rarely change. `key` lists all columns of the
     /// unique index, in the index's order.
     pub fn find_unique<T>(&self, index: usize, key: &[KeyColumn<'_>], read: impl Fn(&Row<'_>) -> T) -> Option<T> {
-        // SAFETY: the table is open.
+        // SAFETY: `self.rel` is a valid pointer, because the table is open.
         let table = unsafe { (*self.rel).rd_id }.to_u32();
         let hash = key.iter().fold(u64::from(table), |seed, column| column.hash(seed));
         let read_if_wanted = |row: &Row<'_>| key.iter().all(|column| column.matches(row)).then(|| read(row));
@@ -79,8 +79,8 @@ impl Table {
         Some(found)
     }
 
-    /// Calls `read` with the row at `tid`. Returns `None` if the row was deleted or replaced, or if another transaction
-    /// has not committed it yet.
+    /// Passes the table row at `tid` to the closure `read`. Returns `None` if the row was deleted or replaced, or if
+    /// another transaction has not committed it yet.
     fn read_at<T>(&self, tid: Tid, read: impl Fn(&Row<'_>) -> Option<T>) -> Option<T> {
         let mut snapshot =
             pg_sys::SnapshotData { snapshot_type: pg_sys::SnapshotType::SNAPSHOT_SELF, ..Default::default() };
@@ -104,8 +104,8 @@ impl Table {
         }
     }
 
-    /// Returns whether the table has a page with this number. Tries the size that PostgreSQL has cached first, because
-    /// the real size costs a system call. PostgreSQL clears the cached size when a table shrinks.
+    /// Returns whether the table has the heap page `page`. Checks PostgreSQL's cached table size first, because reading
+    /// the real size costs a system call. PostgreSQL clears a table's cached size when the table shrinks.
     fn has_page(&self, page: pg_sys::BlockNumber) -> bool {
         let fork = pg_sys::ForkNumber::MAIN_FORKNUM;
         // SAFETY: the table is open and locked, and `rd_smgr` is null or valid.

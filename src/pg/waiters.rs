@@ -15,38 +15,38 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 /// commit to one may needlessly wake the consumers of the other, which then sleep again.
 const HASH_SLOTS: usize = 1024;
 /// Number of bits in the mask in which a backend records the queues that it waits for. Many queues share each bit, so
-/// that the mask fits into a 64-bit integer.
+/// that a backend's set of queues fits into a 64-bit integer.
 const SLOT_GROUPS: usize = 64;
 /// The bit of [`Entry::consumers`] that is set when another backend wakes this one.
 const WOKEN: u64 = 1 << 63;
-/// The flag, set in addition to [`WOKEN`], that tells a backend that another consumer has woken it, and not a commit.
+/// The bit that is set together with [`WOKEN`] when a backend is woken by another consumer instead of by a commit.
 const WOKEN_BY_CONSUMER: u64 = 1 << 61;
-/// The bits of [`Entry::consumers`] that are flags, and not part of the hash of queue and consumer group.
+/// The mask of all flag bits in [`Entry::consumers`], whose other bits hold a hash of a queue and a consumer group.
 const FLAGS: u64 = WOKEN | WOKEN_BY_CONSUMER | GATHERS;
 /// The bit of [`Entry::consumers`] that is set while a backend delays its pop to get a larger batch ([`gather`]). While
 /// one consumer delays its pop, commits wake no other consumer of its group, because the delayed pop will get the new
 /// messages.
 const GATHERS: u64 = 1 << 62;
 
-/// Maximum time that a consumer sleeps before it checks for messages, in milliseconds. Consumers must check regularly,
+/// Maximum time that a consumer sleeps before it checks for messages, in milliseconds. Waiting consumers must poll,
 /// because they are not woken when a prepared transaction commits, or when a lease or a message's delay ends.
 pub const MAX_SLEEP_MS: i64 = 1000;
 /// Maximum time, in milliseconds, that a waiting consumer sleeps if commits cannot wake it, because there is no shared
 /// memory, or because one of its queues does not exist yet.
 pub const UNREGISTERED_SLEEP_MS: i64 = 50;
 /// Interval, in milliseconds, at which a sleeping consumer checks whether another consumer is still delaying its pop to
-/// get a larger batch. The sleeping consumer must check regularly, because nothing wakes it when a lease expires or a
-/// delayed message becomes due.
+/// get a larger batch. A sleeping consumer must poll, because nothing wakes it when a lease expires or a delayed
+/// message becomes due.
 const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
 #[repr(C)]
 struct Shared {
-    /// Counts the backends that wait for each queue. Queues with the same bit in [`Entry::waits_for`] share a counter.
+    /// For each bit of the queue mask [`Entry::waits_for`], the number of waiting backends that have set the bit.
     waiting: [AtomicU32; SLOT_GROUPS],
-    /// Counts the commits that have changed each queue. The array's index is a hash of the queue's id.
+    /// Counts the commits that have changed each queue, in an array indexed by a hash of the queue's id.
     commits: [AtomicU64; HASH_SLOTS],
     backends: u32,
-    /// An array with one entry for each backend.
+    /// One [`Entry`] per backend, which records the queues and the consumer group for which that backend waits.
     entries: [Entry; 0],
 }
 
@@ -54,8 +54,8 @@ struct Shared {
 struct Entry {
     /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
-    /// A hash of the queue and the consumer group for which the backend waits, and the bits [`FLAGS`]. The hash is 0 if
-    /// the backend waits for several queues, and every commit to one of them then wakes it.
+    /// A hash of the queue and the consumer group for which the backend waits, combined with flag bits ([`FLAGS`]). A
+    /// backend that waits for several queues stores 0 here, so that every commit to one of them wakes it.
     consumers: AtomicU64,
 }
 
@@ -88,7 +88,7 @@ fn hash_slot(qid: i64) -> usize {
 }
 
 fn entries(s: &Shared) -> &[Entry] {
-    // SAFETY: `size` reserves memory for the `backends` entries behind the struct `Shared`.
+    // SAFETY: `size()` reserves shared memory for one `Entry` per backend directly after the struct `Shared`.
     unsafe { std::slice::from_raw_parts(s.entries.as_ptr(), s.backends as usize) }
 }
 
@@ -136,7 +136,7 @@ fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
     is_asleep
 }
 
-/// Wakes another consumer that waits for the same messages.
+/// Wakes one consumer that waits for the queue and the consumer group whose hash is `consumers`.
 fn wake_another(s: &Shared, consumers: u64) {
     let mut entries = entries(s).iter().enumerate();
     entries.any(|(backend, entry)| wake_one(backend, entry, consumers, WOKEN | WOKEN_BY_CONSUMER));
@@ -181,7 +181,7 @@ impl Waiter {
         waiter
     }
 
-    /// Replaces the flags that other backends see in this backend's [`Entry::consumers`].
+    /// Replaces this backend's flag bits, such as [`GATHERS`], in shared memory.
     fn set_flags(&self, flags: u64) {
         if self.is_registered
             && let Some(s) = shared()
@@ -202,8 +202,8 @@ impl Waiter {
     }
 
     /// Sleeps until a commit changes one of the queues or `timeout_ms` has passed, but at most [`MAX_SLEEP_MS`].
-    /// Returns whether a commit to one of the queues has woken this consumer. A commit that wakes only other consumers
-    /// of the group does not count.
+    /// Returns `true` if a commit to a watched queue has ended the sleep, and `false` after a timeout or a wake-up by
+    /// another consumer.
     pub fn sleep(&self, timeout_ms: i64) -> bool {
         let longest = if self.is_registered { MAX_SLEEP_MS } else { UNREGISTERED_SLEEP_MS };
         let timeout = timeout_ms.clamp(0, longest);
@@ -227,21 +227,21 @@ impl Waiter {
         }
     }
 
-    /// Returns whether, since the last call of `arm`, another consumer has woken this one to pop remaining messages.
+    /// Returns whether another consumer has left messages in the queue and woken this one since [`Waiter::arm`] ran.
     pub fn was_woken_by_consumer(&self) -> bool {
         let flags = shared().filter(|_| self.is_registered).map_or(0, |s| entries(s)[my_slot()].consumers.load(SeqCst));
         flags & WOKEN_BY_CONSUMER != 0
     }
 
-    /// Sleeps for `ms` milliseconds, while commits wake no other consumer of the group.
+    /// Lets messages accumulate for `ms` milliseconds, and keeps commits from waking the group's other consumers.
     fn gather(self, ms: i64) {
         self.set_flags(GATHERS);
         let end = super::clock::now() + ms * 1000;
         loop {
             let left = (end - super::clock::now() + 999) / 1000;
             if left <= 0 {
-                // Clear the flag `GATHERS`, or `drop` would assume that this consumer has failed before its pop, and
-                // wake another one.
+                // Clear the flag `GATHERS`, because dropping a `Waiter` with a flag set wakes another consumer to pop
+                // in its place.
                 self.set_flags(0);
                 return;
             }
@@ -251,8 +251,8 @@ impl Waiter {
     }
 
     /// Wakes another consumer of the group. A consumer calls this method if it finds messages without being woken by a
-    /// commit, for example after a lease has expired. There may be more such messages, and nothing else wakes the other
-    /// consumers for them.
+    /// commit, for example after a lease has expired. An expired lease wakes no consumer, although it may free more
+    /// messages than one pop takes.
     pub fn wake_another(&self) {
         if self.is_registered
             && self.consumers != 0
@@ -285,8 +285,8 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 }
 
 /// Sleeps while another consumer of the group delays its pop ([`gather`]), but not past the time `end`. If two
-/// consumers of a group waited for messages to accumulate at the same time, each would get only half of them. Returns
-/// `true` at once if another consumer reports that it has left messages in the queue.
+/// consumers of a group waited for messages to accumulate at the same time, each would get only half of them. Stops
+/// sleeping and returns `true` if another consumer's pop leaves messages in the queue and wakes the caller.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {
@@ -322,8 +322,7 @@ fn unregister() {
     }
 }
 
-/// Returns a hash of a queue and a consumer group. The hash is never 0, and the bits [`FLAGS`] are not set
-/// in it.
+/// Returns a nonzero hash of a queue and a consumer group, in which the bits reserved for [`FLAGS`] are clear.
 fn hash_of_consumers(qid: i64, group: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     (database::current().to_u32(), qid, group).hash(&mut hasher);

@@ -7,8 +7,8 @@ use pgrx::pg_sys::{self, Datum, Oid};
 use std::ffi::c_int;
 use std::time::Duration;
 
-/// Returns whether PostgreSQL is loading `shared_preload_libraries`. The launcher of background workers can only be
-/// registered while PostgreSQL starts.
+/// Returns whether PostgreSQL is loading `shared_preload_libraries`. The process that launches queen's background
+/// workers can only be registered while PostgreSQL starts.
 pub fn is_server_starting() -> bool {
     // SAFETY: `process_shared_preload_libraries_in_progress` is a global variable of this process, which has only one
     // thread.
@@ -31,16 +31,16 @@ pub fn exit_for_restart() -> ! {
     unsafe { pg_sys::proc_exit(1) }
 }
 
-/// Maximum length of the text that a process can pass to its background worker, in bytes.
+/// Maximum length of the string argument (`bgw_extra`) of a background worker, in bytes.
 const MAX_TEXT_BYTES: usize = 127;
 
 /// A background worker that the calling process has started.
 pub struct Worker(DynamicBackgroundWorker);
 
 impl Worker {
-    /// Starts a background worker that runs an exported function of this library. The exported function gets `database`
-    /// as its argument, and can read `text` by calling [`text`]. Returns `None` if all `max_worker_processes` of
-    /// PostgreSQL are in use, or if `text` is longer than [`MAX_TEXT_BYTES`].
+    /// Starts a background worker that runs an exported function of this library. The worker's main function gets the
+    /// OID `database` as its argument, and reads its string argument with [`text()`]. Returns `None` if all
+    /// `max_worker_processes` of PostgreSQL are in use, or if `text` is longer than [`MAX_TEXT_BYTES`].
     pub fn start(function: &str, database: Oid, text: &str) -> Option<Worker> {
         if text.len() > MAX_TEXT_BYTES {
             return None;
@@ -89,7 +89,7 @@ pub fn connect(database: Oid) {
     }
 }
 
-/// Returns the text that [`Worker::start`] has passed to this background worker.
+/// Returns the string argument that [`Worker::start`] has passed to this background worker.
 pub fn text() -> &'static str {
     BackgroundWorker::get_extra()
 }
@@ -140,7 +140,7 @@ pub fn accepts_connections(database: Oid) -> bool {
 /// Runs `work` in a transaction. Unlike pgrx's `BackgroundWorker::transaction`, also works without a database
 /// connection.
 fn in_transaction<T>(work: impl FnOnce() -> T) -> T {
-    // SAFETY: the transaction is committed after `work`. If `work` raises an error, the process ends.
+    // SAFETY: the transaction never stays open: it commits after the closure `work`, or an error ends the process.
     unsafe {
         pg_sys::StartTransactionCommand();
         let _ = pg_sys::GetTransactionSnapshot();
