@@ -4,9 +4,9 @@
 //! One process, the **launcher**, starts a **worker** in each database that has work. The module [`schedule`] stores
 //! the time at which each database needs its next worker. The launcher has no database connection, because a connection
 //! would block `DROP DATABASE`, `ALTER DATABASE … RENAME` and copies of the database. A worker ends after
-//! [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to end. A worker ends early if no
-//! work is due within [`IDLE`]. When a database without a worker has work again, the launcher starts another worker
-//! there.
+//! [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to end. A worker also ends if its
+//! database has no work due within the duration [`IDLE`]. When a database without a worker has work again, the launcher
+//! starts another worker there.
 //!
 //! If the launcher was terminated or has crashed, PostgreSQL restarts it. If a worker was terminated or has crashed,
 //! the launcher starts another one.
@@ -32,7 +32,7 @@ const WORKER_LIFE: Duration = Duration::from_secs(3);
 const LAUNCHER_RESTART: Duration = Duration::from_secs(5);
 /// Time until the launcher tries again to start a worker if all `max_worker_processes` are in use.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum time that [`queen_subscriber`] waits for a lock.
+/// Maximum time that the background worker [`queen_subscriber`] waits for any one lock.
 const SUBSCRIBER_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Registers the launcher of background workers with PostgreSQL. Does nothing unless the library is preloaded, because
@@ -115,13 +115,13 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     schedule::announce_worker(database);
     let started = Instant::now();
     loop {
-        // Set the start time of the database's next worker before doing any work, so as not to overwrite an earlier
-        // time that a session requests meanwhile.
+        // Schedule the database's next worker before doing any work, because scheduling it afterwards could overwrite
+        // an earlier start time that a session has requested meanwhile.
         schedule::postpone(database);
         let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
         let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
-        // Store scheduled messages in a separate transaction, because storing them locks partitions until the
-        // transaction ends.
+        // Append due scheduled messages to their queues in a separate transaction, because appending locks partitions
+        // until the transaction ends.
         let wait = wait.min(BackgroundWorker::transaction(|| timer::fire(None)));
         schedule::bring_forward(database, wait);
         if wait > IDLE || started.elapsed() > WORKER_LIFE {
@@ -131,9 +131,9 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     }
 }
 
-/// Subscribes a consumer group to a queue, and commits. A pop starts this background worker in
-/// `Search::subscribe_in_worker`, and waits until it ends. The worker needs a lock timeout, because a pop may hold a
-/// lock while it waits for the worker. PostgreSQL's deadlock detection does not see waits for background workers.
+/// Runs the background worker that subscribes a pop's consumer group in a separate transaction while the pop waits. The
+/// subscribing worker needs a lock timeout, because the pop that waits for it may hold a lock that the worker needs.
+/// PostgreSQL's deadlock detection does not see waits for background workers.
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {

@@ -1,8 +1,8 @@
 //! queen: a partitioned, replayable message broker inside PostgreSQL.
 //!
-//! The module `api` implements the SQL functions, `broker` contains the rules that need tables, `tables` reads and
-//! writes the tables, and `pg` calls PostgreSQL directly. A module may use only modules of its own layer and of lower
-//! layers. `xtask/src/layers.rs` lists the layers. The crate `queen-core` contains the broker's rules that do not need
+//! The module `api` implements the SQL functions, `broker` contains the queue logic that needs tables, `tables` reads
+//! and writes the tables, and `pg` calls PostgreSQL directly. The modules form layers, listed in `xtask/src/layers.rs`,
+//! and no module may use a module of a higher layer. The crate `queen-core` contains the queue logic that does not need
 //! PostgreSQL.
 
 mod api;

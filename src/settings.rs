@@ -169,8 +169,9 @@ pub fn declare() {
 }
 
 /// Returns the session's tenant. Returns `PermissionDenied` if the session set `queen.tenant` without permission before
-/// the library was loaded. PostgreSQL resets an unauthorized setting to its default when it loads the library. Falling
-/// back to the default tenant would be unsafe, because a superuser may have bound the login to another tenant.
+/// the library was loaded. When PostgreSQL loads the library, it resets each setting that the session had no right to
+/// set. A session must not get the default tenant by a reset, because a superuser may have bound its login to another
+/// tenant.
 pub fn tenant() -> Result<u128> {
     if TENANT_WAS_SET.load(Relaxed) {
         if was_refused("queen.tenant") {
@@ -185,7 +186,7 @@ pub fn tenant() -> Result<u128> {
         .map_err(|_| error(ErrorKind::InvalidId, "queen.tenant is not a UUID"))
 }
 
-/// Returns the name of the actor for the audit log: the setting `queen.actor`, or the login if the setting is empty.
+/// Returns the user name for the audit log: the setting `queen.actor`, or the login name if the setting is empty.
 /// Returns `PermissionDenied` if the session set `queen.actor` without permission before the library was loaded.
 pub fn actor() -> Result<String> {
     if ACTOR_WAS_SET.load(Relaxed) {
@@ -198,7 +199,7 @@ pub fn actor() -> Result<String> {
     Ok(ACTOR.get().map_or_else(crate::pg::privilege::session_user, str::to_owned))
 }
 
-/// Returns whether the launcher may start background workers.
+/// Returns whether queen may start background workers.
 pub fn background_worker() -> bool {
     BACKGROUND_WORKER.get()
 }
@@ -208,7 +209,7 @@ pub fn automatic_maintenance() -> bool {
     AUTOMATIC_MAINTENANCE.get()
 }
 
-/// Returns whether scheduled messages are stored in their queues when they are due.
+/// Returns whether queen adds scheduled messages to their queues when they become due.
 pub fn fire_timers() -> bool {
     FIRE_TIMERS.get()
 }
@@ -260,8 +261,8 @@ pub fn queue_defaults(interface: Interface) -> Result<QueueOptions> {
     let defaults = QueueOptions::default_of(interface);
     Ok(match interface {
         Interface::Sql => QueueOptions { parallel: default_parallel()?, ..defaults },
-        // Do not apply `queen.default_parallel` here, because clients written for the broker Queen MQ expect to receive
-        // the messages of a partition in order.
+        // Queues created through the API of the broker Queen MQ ignore `queen.default_parallel`, because its clients
+        // expect to receive the messages of a partition in order.
         Interface::QueenMq => defaults,
     })
 }
@@ -277,8 +278,7 @@ fn default_parallel() -> Result<Parallel> {
     })
 }
 
-/// Returns `new` if a new consumer group skips existing messages by default, and `all` if it starts with the oldest
-/// message.
+/// Returns where a new consumer group starts by default: `"new"` to skip existing messages, or `"all"` to get them.
 pub fn default_subscription_mode() -> &'static str {
     DEFAULT_SUBSCRIPTION_MODE.get().unwrap_or("new")
 }

@@ -1,7 +1,7 @@
-//! The table that assigns a Rust function to each SQL function.
+//! Maps each SQL function of the extension to the Rust function that implements it.
 //!
-//! Each Rust function gets a [`Call`], and a struct with the SQL arguments. The macro `arguments!` declares an
-//! arguments struct, whose fields must be in the same order as in `sql/functions/`.
+//! The Rust implementation of an SQL function gets the call's context ([`Call`]) and a struct with the SQL arguments. A
+//! struct declared with `arguments!` must list its fields in the order of the SQL parameters in `sql/functions/`.
 #![allow(unsafe_code)]
 
 use crate::api;
@@ -37,7 +37,7 @@ macro_rules! sql_functions {
         $(export!($symbol => $access $body);)*
 
         /// Returns, as JSON, the arguments that each exported C symbol expects. Only a test calls this function, to
-        /// compare the result with the SQL declarations in `pg_proc`.
+        /// compare the Rust arguments with the SQL declarations in `pg_proc`.
         fn declared_arguments(call: &Call, _: NoArguments) -> Result<Datum> {
             let functions = BTreeMap::from([$((stringify!($symbol), arguments_of($body)),)*]);
             Ok(call.value(Value::Text(&serde_json::to_string(&functions).unwrap_or_default())))

@@ -1,9 +1,9 @@
-//! Cursors: the position of a consumer group in a partition, and its lease.
+//! Stores cursors. A cursor is a consumer group's position in a partition, together with the group's current lease.
 //!
 //! To change a cursor, this module updates its row in place, which needs no new index entry. If the heap page with a
 //! cursor's row is full, this module inserts a new row with the next sequence number (`seq`), and deletes the old one.
-//! Pages run out of space while another session holds an old snapshot, because PostgreSQL then keeps all versions of a
-//! row. A lookup starts at the cursor's newest row, so it reads at most one page of old row versions.
+//! Heap pages fill up while another session holds an old snapshot, because PostgreSQL then keeps all versions of a row.
+//! Reading a cursor starts at its row with the highest `seq`, and so visits at most one page of old row versions.
 
 use crate::pg::advisory_lock::{Creation, lock, unlock};
 use crate::pg::datum::Value;
@@ -32,19 +32,19 @@ pub struct Cursor {
     pub deliveries: DeliveryCounts,
     /// Time at which the first message after the cursor began to fail, or `None` if it has not failed.
     pub failing_since: Option<i64>,
-    /// Time at which the pause after a failure ends, or `None` if there is no pause.
+    /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed.
     pub not_before: Option<i64>,
-    /// The time at which the group's pops should next check this partition for messages, copied from the table `ready`.
-    /// Since the last pop, another transaction may have rescheduled or cancelled the next check of the partition.
+    /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. `hint_at`
+    /// is a copy that may be outdated, because another transaction may have changed or deleted the delivery hint.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
-    /// The lease id by which an index lookup finds this cursor, or `None` if the index of leases has no id for it.
+    /// The lease id under which the cursor is indexed, or `None` if it has no lease or the lease id encodes its key.
     indexed_lease: Option<u128>,
 }
 
 impl Cursor {
-    /// Creates the cursor of a group that starts to read after the offset `committed`.
+    /// Creates the cursor of a consumer group whose first message will be the one at offset `committed + 1`.
     pub fn initial(gid: i64, pid: i64, committed: i64) -> Cursor {
         Cursor {
             gid,
@@ -71,7 +71,7 @@ impl Cursor {
     }
 
     /// Returns the time to use as "now" when checking whether the lease has expired. A lease cannot expire during the
-    /// transaction that created or renewed it, because the locked cursor keeps other consumers out.
+    /// transaction that created or renewed it, because no other consumer can lock the group's cursor meanwhile.
     pub fn lease_clock(&self, now: i64) -> i64 {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
@@ -86,8 +86,8 @@ impl Cursor {
     }
 
     /// Returns the end time of the lease, or of the pause before a failed message is retried. Returns `None` if the
-    /// cursor has neither a lease nor a retry pause. If the group pops without naming a partition, its pops check this
-    /// partition again no later than the end of the lease or retry pause.
+    /// cursor has neither a lease nor a retry pause. Pops that search the whole queue check a partition again no later
+    /// than the end of its lease or retry pause.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -98,16 +98,15 @@ impl Cursor {
         self.hinted_at().filter(|&time| time > now)
     }
 
-    /// Returns the time until which a lease or a retry pause blocks the partition for the group. Returns `None` if the
-    /// partition is not blocked, or if the cursor has recorded another time than `due_at` for the next check for
-    /// messages. While a lease or retry pause lasts, pops can skip the partition without rescheduling their next check
-    /// for messages.
+    /// Returns the end of the running lease or retry pause, but only if [`Cursor::hint_at`] equals the argument
+    /// `due_at`. While a lease or retry pause blocks a partition, pops can skip the partition without rewriting its
+    /// delivery hint.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
 
-    /// Moves the cursor past the message at `offset`, which became a dead letter or was dropped. Sets the count of
-    /// failures to 0 for the next message.
+    /// Moves the cursor past the message at `offset`, which became a dead letter or was dropped. Resets the cursor's
+    /// failure count, so that the next message gets all its retries.
     pub fn skip_to(&mut self, offset: i64) {
         self.committed = offset;
         self.retries = 0;
@@ -145,13 +144,13 @@ pub enum LockedCursor {
 
 /// Locks the cursor of a group in a partition, so that the caller can change it.
 ///
-/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition key. The lock order
-/// uses a group's name, not its key, because a lease can span queues, and the key differs in each queue.
+/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition id. Cursors are locked
+/// by group name, not group id, because a lease can span queues, and a group has a different id in each queue.
 pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
     lock_unless(tables, gid, pid, if_locked, |_| false)
 }
 
-/// Like [`lock_newest`], but returns [`LockedCursor::Busy`] without locking if `is_busy` returns `true`.
+/// Locks a group's cursor, unless the predicate `is_busy` is true for it, which gives [`LockedCursor::Busy`].
 pub fn lock_unless(
     tables: &Tables,
     gid: i64,
@@ -197,11 +196,11 @@ pub fn lock_unless(
 
 thread_local! {
     static LAST_SEQ: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
-    /// The leases that this transaction has created or changed, as (group key, partition key, lease id).
+    /// The leases that this transaction has created or changed, as (group id, partition id, lease id).
     static OWN_LEASES: RefCell<HashSet<(i64, i64, u128)>> = RefCell::default();
 }
 
-/// Clears [`OWN_LEASES`] when the transaction ends.
+/// When a transaction ends, forgets which leases it has created or changed.
 pub fn forget_own_leases() {
     OWN_LEASES.with_borrow_mut(|own| {
         if !own.is_empty() {
@@ -220,8 +219,8 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
     table.scan(0, &keys, visibility)
 }
 
-/// Calls `read` with a cursor's newest row, committed or not. `read` also gets the index scan, so that it can continue
-/// to older rows. Returns `None` if the group has no cursor in the partition.
+/// Calls the closure `read` with a cursor's newest row, committed or not, and with an index scan over the cursor's
+/// older rows. Returns `None` if the group has no cursor in the partition.
 fn from_newest<T>(table: &Table, gid: i64, pid: i64, mut read: impl FnMut(&mut Scan<'_>, Cursor) -> T) -> Option<T> {
     let cached = LAST_SEQ.with(|cache| cache.get((gid, pid)));
     let starts = cached.into_iter().chain([0]).map(|from| (from, Visibility::IncludingUncommitted));
@@ -242,7 +241,7 @@ pub fn is_being_changed(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |scan, _| scan.in_progress().is_some()).unwrap_or(false)
 }
 
-/// Returns the newest committed cursor without locking it.
+/// Returns the last committed state of a consumer group's cursor in a partition, without locking the cursor.
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
     let table = tables.cursor().borrow();
     let committed = from_newest(&table, gid, pid, |scan, newest| {
@@ -252,7 +251,7 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
         }
         committed
     })?;
-    // Scan again, because another transaction may have replaced the cursor's row during the first scan.
+    // If no committed row of the cursor was found, retry with a snapshot: a concurrent update may have replaced it.
     committed
         .or_else(|| scan_from(&table, gid, pid, 0, Visibility::LatestSnapshot).backward().map(|row| from_row(&row)))
 }
@@ -262,8 +261,8 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
-/// Returns the last leased offset, if another transaction has leased messages of the partition to the group. The end of
-/// an uncommitted lease is unknown, so the first offset after the cursor is returned instead.
+/// Returns the highest offset that another transaction has leased to the group in the partition. If no lease is
+/// visible, but another transaction is changing the cursor, returns the first offset after the cursor.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
@@ -278,7 +277,7 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
     from_newest(&tables.cursor().borrow(), gid, pid, |scan, newest| {
         let mut any = drained(&newest);
         let mut has_new_row = false;
-        // Stop at the first committed row, because older rows are outdated.
+        // Read the cursor's rows from newest to oldest, and stop at the first committed one, which supersedes the rest.
         while matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
             has_new_row = true;
             match scan.backward().map(|row| from_row(&row)) {
@@ -293,15 +292,15 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If there is no new row version, the updating transaction has just ended. To be safe, assume that the
-            // update of the cursor has acknowledged all messages.
+            // If the cursor has no new row version, the transaction that was updating it has just ended. When the
+            // cursor's new state is unknown, the safe answer is that the group may have settled all messages.
             any |= !has_new_row && !has_new_version;
         }
         any
     })
 }
 
-/// Replaces the stored cursor, which the caller has locked.
+/// Writes the new state of a consumer group's cursor, which the caller must have locked.
 pub fn replace(tables: &Tables, cursor: &Cursor) {
     let table = tables.cursor().borrow();
     let deliveries = cursor.deliveries.to_bytes();
@@ -340,14 +339,15 @@ pub fn replace(tables: &Tables, cursor: &Cursor) {
     }
 }
 
-/// Releases the advisory lock that [`lock_newest`] takes if it returns [`LockedCursor::Missing`]. Must also be called
-/// after inserting the cursor, so that creating many cursors does not fill PostgreSQL's lock table.
+/// Releases the advisory lock with which [`lock_newest`] reserves the right to create a missing cursor. The advisory
+/// lock must also be released after inserting a cursor, so that creating many cursors does not fill PostgreSQL's lock
+/// table.
 pub fn cancel_creation(gid: i64, pid: i64) {
     unlock(Creation::Cursor(gid, pid));
 }
 
-/// Returns the group key and partition key of each cursor that may have this lease, in lock order. The caller must lock
-/// and check each cursor, because the lease may have ended.
+/// Returns the group id and partition id of each cursor that may hold `lease`, in the order in which to lock them. The
+/// caller must lock each returned cursor and check that it still holds the lease.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease));
     found.push(cursor_of_lease(lease));
@@ -356,7 +356,7 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     found
 }
 
-/// Returns the partitions in which a group has a cursor, including those that other transactions create or delete.
+/// Returns the partitions in which a group has a cursor, including cursors whose creation or deletion is uncommitted.
 pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     let mut found: Vec<i64> = pairs(tables, 0, Value::Int8(gid)).into_iter().map(|(_, pid)| pid).collect();
     found.sort_unstable();
@@ -380,7 +380,7 @@ pub fn few_of_group(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>>
     Some(found)
 }
 
-/// Looks up `key` in an index, and returns the group and partition of each matching cursor, committed or not.
+/// Returns the group id and partition id of each cursor, committed or not, that the given index lists under `key`.
 fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     let table = tables.cursor().borrow();
     let mut found = Vec::new();

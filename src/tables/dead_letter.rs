@@ -1,5 +1,5 @@
-//! Stores dead letters. A dead letter contains copies of everything it needs, so it stays complete after the queue or
-//! the message is deleted.
+//! Stores dead letters. A dead letter contains its own copy of the failed message and of the queue's name, so it stays
+//! complete after the queue or the message is deleted.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{InProgress, Visibility, eq};
@@ -44,9 +44,9 @@ fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &s
     }
 }
 
-/// Stores a dead letter, and adds it to the counts of dead letters. Returns `false` if the group already has a dead
-/// letter for this message. The caller has locked the group's cursor, so that no other transaction stores the same dead
-/// letter.
+/// Stores a dead letter, and counts it in the statistics table `dlq_tally`. Returns `false` if the consumer group
+/// already has a dead letter for the message. The caller must have locked the consumer group's cursor, so that no other
+/// transaction stores the same dead letter.
 pub fn file(tables: &Tables, r: &Record) -> bool {
     let kind = kind(r);
     let row = [
@@ -85,8 +85,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
         Value::Uuid(kind),
     ];
     let mut new = tables.dead_letter_record().borrow().insert_new(&row);
-    // `insert_new` also fails while another transaction is deleting an old dead letter of the same message, so wait and
-    // try again.
+    // If the insert conflicts with a dead letter that another transaction is deleting, wait for that transaction and
+    // insert again.
     while !new && !is_filed(tables, r.partition_id, &r.transaction_id, &r.group, r.offset) {
         new = tables.dead_letter_record().borrow().insert_new(&row);
     }
@@ -99,8 +99,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The hashes ([`kind`]) under which dead letters with this error are indexed. There is one hash per failure class,
-    /// because the same error may have been classified differently before.
+    /// The index keys ([`kind`]) of dead letters with the same error. An error has one index key per failure class
+    /// (such as transient), because earlier dead letters with the same error may have been classified differently.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,
@@ -116,10 +116,10 @@ impl Cause {
     }
 }
 
-/// Counts the group's dead letters with the same cause that were created at or after `since`, with any status. Stops
-/// counting at `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
+/// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, up to the maximum
+/// `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
 pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
-    // One index lookup per kind of failure and status avoids reading dead letters from before the time `since`.
+    // Search the index separately for each pair of `kind` and `status`, to skip dead letters older than `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
           CROSS JOIN LATERAL (SELECT FROM queen.dead_letter_record r \
                                WHERE r.kind = k.kind AND r.status = s.status COLLATE \"C\" AND r.failed_at >= $4 LIMIT $5) one \
@@ -127,7 +127,7 @@ pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
     let kinds: Vec<Uuid> = cause.kinds.iter().map(|&kind| uuid(kind)).collect();
     let statuses: Vec<String> = STATUSES.iter().map(|&status| status.to_owned()).collect();
     let args = [uuid(cause.id).into(), kinds.into(), statuses.into(), spi::time(since), i64::from(enough).into()];
-    // Use `spi::query`, because `spi::select` would not find the dead letter that the current command has written.
+    // Use `spi::query`, because the snapshot of `spi::select` hides dead letters written by the current SQL statement.
     let count = spi::query("counting dead letters", statement, &args, |row| row[1].value());
     count.first().copied().flatten().unwrap_or(0)
 }
@@ -143,8 +143,8 @@ pub struct Listed {
     records: Vec<(Uuid, i64)>,
 }
 
-/// Maximum size of the dead letters in one batch, in bytes. A dead letter that is larger than `BATCH_BYTES` gets a
-/// batch of its own.
+/// Maximum total size of the dead letters that are read into memory in one batch, in bytes. A dead letter that is
+/// larger than `BATCH_BYTES` gets a batch of its own.
 const BATCH_BYTES: i64 = 4 << 20;
 /// Approximate size of a dead letter without its payload, in bytes.
 const RECORD_BYTES: i64 = 1 << 10;
@@ -196,20 +196,19 @@ pub struct Page {
     pub from: Option<i64>,
     /// Selects only dead letters that failed before this time.
     pub to: Option<i64>,
-    /// Failure time and id of the last dead letter on the previous page. If `after` is `None`, the first page is
-    /// selected.
+    /// Failure time and id of the last dead letter on the previous page, or `None` to select the first page.
     pub after: Option<(i64, u128)>,
     pub limit: i32,
     pub skip: i32,
 }
 
-/// Number of entries up to which [`list`] always reads the index on `kind`, instead of scanning dead letters by time.
+/// [`list`] always uses the index on the column `kind` if it expects to read at most this many index entries.
 const CHEAP_ENTRIES: i64 = 5_000;
 
 /// Returns the dead letters that match a filter, newest failure first.
 ///
-/// Either makes one index lookup per matching [`kind`] of failure, or scans all of the tenant's dead letters, newest
-/// first, until enough match. Uses the counts in the table `dlq_tally` to choose the faster query.
+/// Finds dead letters either through the index on the column [`kind`], or by scanning them newest first until the page
+/// is full. The dead letter counts in the table `dlq_tally` show whether index lookups or a scan will be faster.
 pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     let kinds = dlq_tally::kinds(tenant, filter);
     let wanted = i64::from(page.limit) + i64::from(page.skip);
@@ -219,10 +218,10 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
         return Listed { records: Vec::new() };
     }
     let by_time = wanted.saturating_mul(kinds.total / passing + 1);
-    // Use only one condition for the start and one for the end of the time range, because PostgreSQL 18 otherwise reads
-    // more index entries than necessary.
+    // Give the query only one lower and one upper bound on `failed_at`, because PostgreSQL 18 otherwise reads more
+    // index entries than necessary.
     let time = "r.failed_at >= $3 AND (r.failed_at, r.id) < ($4, $5)";
-    // If the time range has no start or no end, use the lowest or highest possible time, which excludes no dead letter.
+    // A missing bound on the failure time becomes the lowest or highest possible time, which excludes no dead letter.
     let (end, end_id) = [page.to.map(|to| (to, 0)), page.after].into_iter().flatten().min().unwrap_or((i64::MAX, 0));
     let from = page.from.unwrap_or(i64::MIN);
     if by_kind <= by_time.max(CHEAP_ENTRIES) {
@@ -310,7 +309,7 @@ pub fn find(tenant: u128, id: u128) -> Option<Record> {
         .pop()
 }
 
-/// Returns a pending or approved dead letter, and locks it until the transaction ends.
+/// Returns the dead letter `id` and locks it until the transaction ends, unless it was replayed or discarded.
 pub fn lock(tenant: u128, id: u128) -> Option<Record> {
     let statement = format!(
         "SELECT {COLUMNS} FROM queen.dead_letter_record r WHERE r.tenant = $1 AND r.id = $2 \
@@ -336,7 +335,7 @@ pub fn delete_row(tenant: u128, id: u128) -> i64 {
     delete("tenant = $1 AND id = $2", &[uuid(tenant).into(), uuid(id).into()])
 }
 
-/// Deletes the dead letters of one message in all groups.
+/// Deletes every consumer group's dead letter for one message.
 pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str) -> i64 {
     delete(
         "tenant = $1 AND partition_id = $2 AND transaction_id = $3 AND transaction_hash = $4",
@@ -356,13 +355,13 @@ pub fn purge(tenant: u128, queue: &str, group: Option<&str>) -> i64 {
     )
 }
 
-/// Returns whether any group has dead letters of this partition.
+/// Returns whether at least one dead letter comes from this partition.
 pub fn any_of_partition(tables: &Tables, partition_id: u128) -> bool {
     let table = tables.dead_letter_record().borrow();
     table.scan(0, &[eq(1, Value::Uuid(partition_id))], Visibility::CommittedNow).forward().is_some()
 }
 
-/// Returns whether any group has a dead letter for this message.
+/// Returns whether at least one consumer group has a dead letter for this message.
 pub fn is_filed_by_any(tables: &Tables, partition_id: u128, transaction_id: &str, offset: i64) -> bool {
     let table = tables.dead_letter_record().borrow();
     let hash = transaction_hash(transaction_id) as i64;
@@ -370,7 +369,7 @@ pub fn is_filed_by_any(tables: &Tables, partition_id: u128, transaction_id: &str
     table.scan(0, &keys, Visibility::CommittedNow).forward().is_some()
 }
 
-/// Returns the offsets of a partition's messages for which any group has a dead letter.
+/// Returns the offsets of a partition's messages for which at least one consumer group has a dead letter.
 pub fn offsets(partition_id: u128) -> std::collections::HashSet<i64> {
     let statement = "SELECT at_offset FROM queen.dead_letter_record WHERE partition_id = $1";
     let offsets = spi::select("reading dead letters", statement, &[uuid(partition_id).into()], |row| row[1].value());

@@ -2,12 +2,11 @@
 
 use crate::tables::dead_letter_record::PENDING;
 
-/// The statuses of dead letters that still need a decision or a replay. By default, lists and counts include only dead
-/// letters with these statuses.
+/// The statuses of dead letters that have been neither replayed nor discarded. By default, lists and counts include
+/// only dead letters that are pending or approved for replay.
 pub const OPEN: [&str; 2] = [PENDING, "approved"];
 
-/// Selects dead letters by their properties. If `status` is `None`, selects only dead letters with a status in
-/// [`OPEN`]. In every field except `status`, `None` matches all values.
+/// Selects dead letters by their properties. In every field of the filter except `status`, `None` matches all values.
 #[derive(Default)]
 pub struct Filter<'a> {
     pub queue: Option<&'a str>,
@@ -15,7 +14,7 @@ pub struct Filter<'a> {
     pub class: Option<&'a str>,
     pub code: Option<&'a str>,
     pub fingerprint: Option<&'a str>,
-    /// The status that a dead letter must have, `all` for every status, or `None` for the statuses in [`OPEN`].
+    /// The status that a dead letter must have: `"all"` matches every status, and `None` matches pending and approved.
     pub status: Option<&'a str>,
 }
 

@@ -32,10 +32,10 @@ pub struct Record {
     pub class: String,
     pub code: String,
     pub fingerprint: String,
-    /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. For a payload stored as plain
-    /// text, the hash is not stored, but computed when the dead letter is read.
+    /// SHA-256 or HMAC of the payload, or `None` if the payload could not be decrypted. The hash of an unencrypted,
+    /// unredacted payload is not stored, but computed when the dead letter is read.
     pub payload_hash: Option<String>,
-    /// How often the message was delivered to the group.
+    /// The number of times that the failed message was delivered to the consumer group.
     pub attempts: i32,
     /// The queue's options for retries, as a JSON object.
     pub retry_policy: String,
@@ -62,7 +62,7 @@ pub(super) const COLUMNS: &str = "r.id, r.tenant, r.qid, r.queue, r.partition, r
     r.payload_hash, r.attempts, r.retry_policy, r.traceparent, r.redaction, r.status, r.hops";
 
 /// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and fingerprint.
-/// The table `dlq_tally` counts the dead letters of each kind.
+/// The statistics table `dlq_tally` counts dead letters by their column `kind`.
 pub(super) fn kind(r: &Record) -> u128 {
     let parts = [&r.queue, &r.group, &r.class, &r.code, &r.fingerprint];
     let mut named = Vec::with_capacity(16 + parts.iter().map(|part| part.len() + 1).sum::<usize>());

@@ -1,6 +1,5 @@
-//! Each row of the table `delivery` has the offsets of consecutive messages that a group's consumers have received, but
-//! not finished with. The table is used only for parallel partitions, on which several consumers of a group work at
-//! once.
+//! A delivery is a table row with the offsets of consecutive messages that a consumer group has received, but not
+//! settled. Deliveries exist only for parallel partitions, on which several consumers of a group work at once.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -25,15 +24,16 @@ pub struct Delivery {
     pub last: i64,
     /// The id of the lease, or `None` if the messages are waiting to be delivered again.
     pub lease: Option<u128>,
-    /// How often the messages were delivered.
+    /// The number of times that the consumer group has received the messages of this delivery.
     pub attempts: i32,
     pub failures: i32,
-    /// How often consumers have handed the messages back without reporting a failure.
+    /// The number of times that consumers have returned this delivery's messages to the queue without reporting a
+    /// failure.
     pub deferrals: i32,
     pub failing_since: Option<i64>,
-    /// Whether the running transaction has delivered the messages.
+    /// Whether this session's current transaction has written the delivery's row.
     pub is_own: bool,
-    /// Physical position of the row, or `None` if it is not stored yet.
+    /// Physical position of the delivery's table row, or `None` if the delivery is not stored yet.
     pub tid: Option<Tid>,
 }
 
@@ -60,8 +60,8 @@ impl Delivery {
         self.last - self.first + 1
     }
 
-    /// Returns whether a consumer has a valid lease on the messages. A lease cannot expire during the transaction that
-    /// created it, because no other consumer can get its messages yet.
+    /// Returns whether a consumer has a valid lease on this delivery's messages. A lease cannot expire during the
+    /// transaction that created it, because no other consumer can get its messages yet.
     pub fn is_leased(&self, now: i64) -> bool {
         self.lease.is_some() && (self.is_own || self.due_at > now)
     }
@@ -101,7 +101,7 @@ pub fn insert(tables: &Tables, delivery: &Delivery) {
     ]);
 }
 
-/// Deletes a row that the caller has locked.
+/// Deletes a row of the table `delivery` that the caller has locked.
 pub fn delete(tables: &Tables, delivery: &Delivery) {
     if let Some(tid) = delivery.tid {
         tables.delivery().borrow().delete(tid);
@@ -117,18 +117,18 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
     }
 }
 
-/// Returns the rows that belong to a lease, in the order in which transactions must lock them.
+/// Returns the deliveries that belong to a lease, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
     all(tables, 1, &[eq(1, Value::Uuid(lease))])
 }
 
-/// Returns a group's rows for one partition, in the order in which transactions must lock them.
+/// Returns a consumer group's deliveries in one partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
-/// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases of the
-/// running transaction, because they do not expire.
+/// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases that
+/// the current transaction has created, because they cannot expire before it ends.
 pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::LatestSnapshot);
@@ -145,22 +145,22 @@ pub fn first_due_after(tables: &Tables, gid: i64, pid: i64, time: i64) -> Option
 
 fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
-    // Use a snapshot, because the scan could otherwise miss rows that a concurrent lease renewal replaces.
+    // Scan the deliveries with a snapshot, so as not to miss a row that a concurrent lease renewal replaces.
     let mut scan = table.scan(index, keys, Visibility::LatestSnapshot);
     let mut found: Vec<Delivery> = std::iter::from_fn(|| read(&mut scan)).collect();
     found.sort_unstable_by_key(|delivery| (delivery.pid, delivery.lease, delivery.first));
     found
 }
 
-/// How far into the past a scan for messages to redeliver looks for newly written rows, in microseconds. If a new row's
-/// `due_at` lies too far in the past, its messages may not be redelivered until a scan reads all rows again.
+/// Minimum overlap between the time ranges of two successive scans for due redeliveries, in microseconds. A delivery
+/// that is already overdue by more than `MAX_WRITE_DELAY` when it is written may be missed until the next full scan.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full scans for a group's messages to redeliver in a partition, in microseconds. The
+/// Minimum time between two scans that read all of a group's due deliveries in a partition, in microseconds. The
 /// interval between full scans grows with their duration, so that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
-/// The `due_at` at which this backend's next scan for messages to redeliver starts. Most scans skip the start of the
-/// index, where deleted rows pile up while an old snapshot blocks VACUUM.
+/// The earliest due time that this backend's next index scan for messages to redeliver reads. Most scans skip the
+/// oldest index entries of the table `delivery`, because deleted rows pile up there while a snapshot blocks VACUUM.
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
     from: i64,
@@ -182,12 +182,13 @@ pub fn forget_scan_starts() {
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
-    /// Whether more messages may await redelivery, because the search reached its limit or skipped uncommitted changes.
+    /// Whether more messages may be due for redelivery, because [`due()`] hit its row limit or skipped uncommitted
+    /// rows.
     pub more: bool,
 }
 
-/// Returns at most `limit` rows with messages of the partition that are due for redelivery to the group. The messages
-/// that have waited longest come first.
+/// Returns at most `limit` deliveries of the partition whose messages the consumer group may receive again, with the
+/// longest overdue first.
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     let started = clock::now();
     let known = SCAN_STARTS.with_borrow(|starts| starts.get(&(gid, pid)).copied().unwrap_or_default());
@@ -235,16 +236,16 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
 struct AtWorkInPartition {
     pid: i64,
     messages: i64,
-    /// The next time at which fewer messages may be in progress, because a lease ends or a pop may have rolled back.
+    /// The next time to recount the leased messages, because a lease expires or an uncommitted pop may roll back.
     next_end: i64,
 }
 
-/// How many messages a group is processing in each partition, sorted by partition key.
+/// How many messages a group is processing in each partition, sorted by partition id.
 pub struct AtWork(Vec<AtWorkInPartition>);
 
 impl AtWork {
-    /// Returns how many more messages the group may take before it reaches the concurrency limit `limit`. The limit
-    /// applies to the partition `pid`, or to the whole queue if `pid` is `None`.
+    /// Returns how many more messages the group may take before it reaches the concurrency limit `limit`. The
+    /// concurrency limit applies to the partition `pid`, or to the whole queue if `pid` is `None`.
     pub fn free(&self, limit: i32, pid: Option<i64>) -> i64 {
         i64::from(limit) - self.of(pid).map(|one| one.messages).sum::<i64>()
     }
@@ -268,13 +269,13 @@ impl AtWork {
 const RECHECK: i64 = 1_000_000;
 
 thread_local! {
-    /// The lease id at which the next scan for active leases starts, and when to read the whole index again. Most scans
-    /// skip the start of the index, where ended leases pile up while an old snapshot blocks VACUUM.
+    /// The lease id at which the next index scan for active leases starts, and the time of the next full scan. Most
+    /// scans skip the oldest lease ids, because rows of ended leases pile up while an old snapshot blocks VACUUM.
     static FIRST_LEASE: Cell<(u128, i64)> = const { Cell::new((0, 0)) };
 }
 
-/// Counts the messages that the consumers of a group are processing, including those that running transactions have received
-/// or acknowledged.
+/// Counts the messages that the consumers of a group are processing, including messages whose pop or acknowledgment is
+/// not committed yet.
 pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let now = clock::now();
     let (known, full_scan_at) = FIRST_LEASE.get();
@@ -282,9 +283,8 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
-    // Scan the table twice, because each scan can miss rows. The scan with `IncludingUncommitted` may miss a row whose
-    // lease is being renewed. A scan with a snapshot (`LatestSnapshot`) misses rows that running transactions have
-    // inserted.
+    // Scan the deliveries both without and with a snapshot. A scan without a snapshot may miss a delivery whose lease
+    // is being renewed, and a scan with a snapshot misses deliveries that are not committed yet.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -307,7 +307,7 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
         let mut counted = AtWorkInPartition { pid: deliveries[0].0, messages: 0, next_end: i64::MAX };
         let mut upto = i64::MIN;
         for &(_, first, last, end) in deliveries {
-            // Count each message once, even if the scans have found two versions of its row.
+            // Count each message once, even if two row versions of its delivery were read.
             counted.messages += (last - upto.max(first - 1)).max(0);
             counted.next_end = counted.next_end.min(end);
             upto = upto.max(last);
@@ -317,12 +317,12 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     AtWork(found.chunk_by(|a, b| a.0 == b.0).map(of_partition).collect())
 }
 
-/// Deletes the rows of groups and partitions that no longer exist.
+/// Deletes the deliveries of consumer groups and partitions that no longer exist.
 pub fn remove_orphans() -> i64 {
     subscription::delete_rows_without_group("delivery") + partition::delete_rows_without_partition("delivery")
 }
 
-/// Deletes all of a group's rows for one partition, after waiting for transactions that are changing them.
+/// Deletes all of a group's deliveries in one partition, after waiting for transactions that are changing them.
 pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
     loop {
         let found = of_partition(tables, gid, pid);
@@ -331,8 +331,8 @@ pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
         }
         for delivery in &found {
             if lock(tables, delivery, IfLocked::Wait) != Lock::Held {
-                // Another transaction may have replaced this row. Read and lock the rows again from the first, because
-                // locking them out of order could deadlock.
+                // Another transaction may have replaced the delivery's row. Read and lock the partition's deliveries
+                // again from the first, because locking them out of order could deadlock.
                 break;
             }
             delete(tables, delivery);

@@ -1,10 +1,10 @@
-//! Delivery hints: rows that tell pops in which partitions a group may find messages, sorted by time. Only
-//! `broker/delivery_hints.rs` writes to this module's table.
+//! Stores delivery hints, which tell pops in which partitions a consumer group may find messages, and from which time
+//! on. Only `broker/delivery_hints.rs` writes delivery hints.
 //!
-//! While an old snapshot blocks VACUUM, deleted rows pile up in the index and slow scans down. To skip deleted rows,
-//! each backend remembers where a group's live rows begin in the index, and starts its next scan there. A scan that
-//! skips the oldest index entries misses no new rows, because new rows are not dated in the past. From time to time, a
-//! backend still scans all rows of a group, because it could otherwise miss one after the clock was set back.
+//! While an old snapshot blocks VACUUM, deleted hints pile up and slow down index scans. To skip deleted hints, each
+//! backend remembers when a group's oldest remaining hint is due, and starts its next index scan there. Skipping the
+//! oldest index entries misses no new hints, because new hints are not dated in the past. From time to time, a backend
+//! scans all hints of a group, because it could otherwise miss one after the system clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
@@ -15,15 +15,15 @@ use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// When other sessions first see a new row, its time `due_at` is at most this many microseconds in the past.
+/// A new delivery hint is overdue by at most this many microseconds when other sessions can first see it.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans of all of a group's rows, in microseconds. The interval between full scans grows with
-/// their duration, so that they take at most 5% of a backend's time.
+/// Minimum time between two scans of all of a group's hints, in microseconds. The interval between full scans grows
+/// with their duration, so that they take at most 5% of a backend's time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
-    /// The next scan can start at this time, because none of the group's rows is due earlier.
+    /// None of the group's delivery hints is due before this time, so the next index scan can start here.
     from: i64,
     full_scan_at: i64,
 }
@@ -31,7 +31,7 @@ struct ScanStart {
 struct HintScan {
     gid: i64,
     started: i64,
-    /// The earliest `due_at` that this scan reads.
+    /// This index scan skips delivery hints that are due before this time.
     from: i64,
     start: ScanStart,
 }
@@ -44,7 +44,7 @@ impl HintScan {
         HintScan { gid, started, from, start }
     }
 
-    /// Ends the scan, and remembers that the group's next scan can skip all times before `lowest`.
+    /// Remembers that the next scan of the group's delivery hints can skip those due before the time `lowest`.
     fn end(self, lowest: i64) {
         let ended = clock::now();
         let full_scan_at = match self.from {
@@ -64,33 +64,33 @@ impl HintScan {
 const SLOW_SCAN: i64 = 500;
 /// Approximate duration of an index lookup for one consumer group, in microseconds.
 const LOOKUP_TIME: i64 = 5;
-/// How far into the future [`earliest_of_all`] searches while an unlimited search takes too long, in microseconds.
+/// How many microseconds ahead [`earliest_of_all`] searches for hints if searching all future hints is too slow.
 const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
     static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
-    /// For each group, the time until which [`earliest_of_all`] limits its index scans because they took too long.
+    /// For each group whose index scans were slow, the time until which [`earliest_of_all`] looks only a second ahead.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
-    /// The time until which [`next_group`] does not scan the index, and whether its last scan took too long.
+    /// The time until which [`next_group`] skips its slow index scan, and whether its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
 }
 
-/// After a rollback, makes the next scans read all of a group's rows, because deleted ones may have been restored.
+/// Makes this backend scan each group's hints from the beginning, because a rollback may have restored deleted hints.
 pub fn forget_scan_starts() {
     SCAN_STARTS.with_borrow_mut(HashMap::clear);
 }
 
-/// A delivery hint: from `due_at` on, the group may find messages in the partition `pid`.
+/// A row that tells a consumer group that the partition `pid` may have messages for it from the time `due_at` on.
 #[derive(Clone, Copy)]
 pub struct Hint {
     pub tid: Tid,
     pub due_at: i64,
-    /// The partition's key, or a negative number if pops must check a range of partitions (see [`Hint::sweep_after`]).
+    /// The partition's id, or a negative number if pops must check a range of partitions (see [`Hint::sweep_after`]).
     pub pid: i64,
 }
 
 impl Hint {
-    /// If this row tells pops to look for messages in all partitions above some partition key, returns that key.
+    /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
     pub fn sweep_after(&self) -> Option<i64> {
         (self.pid < 0).then(|| -1 - self.pid)
     }
@@ -102,8 +102,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // If the new row's time is already so far in the past that other backends' scans may skip it, insert another
-        // row with the current time.
+        // Other backends may skip a delivery hint that was inserted too long after its due time, so in that case insert
+        // another hint that is due now.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -112,12 +112,12 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     }
 }
 
-/// Makes the group's pops look for messages in all partitions with a key above `after`.
+/// Makes the group's pops look for messages in all partitions with an id greater than the argument `after`.
 pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
 
-/// Returns the row with exactly this group, time and partition, unless another transaction is changing it.
+/// Returns the delivery hint with this group, due time and partition, unless another transaction is changing it.
 pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
@@ -130,7 +130,7 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     None
 }
 
-/// Deletes the row with exactly this group, time and partition, unless another transaction is changing it.
+/// Deletes the delivery hint with this group, due time and partition, unless another transaction is changing it.
 pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
@@ -157,7 +157,7 @@ fn take(table: &crate::pg::table::Table, tid: Tid) -> bool {
     held
 }
 
-/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted its row.
+/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the hint.
 pub fn delete(tables: &Tables, hint: &Hint) -> bool {
     take(&tables.ready().borrow(), hint.tid)
 }
@@ -175,7 +175,7 @@ fn delete_where(condition: &str, key: i64) {
     spi::execute("deleting delivery hints", &statement, &[key.into()]);
 }
 
-/// Deletes the rows of groups and partitions that no longer exist.
+/// Deletes the delivery hints of groups and partitions that no longer exist.
 pub fn delete_orphans() -> i64 {
     subscription::delete_rows_without_group("ready") + partition::delete_rows_without_partition("ready")
 }
@@ -183,19 +183,18 @@ pub fn delete_orphans() -> i64 {
 /// A delivery hint whose time `due_at` has come, so the group may find messages now.
 pub struct DueHint {
     pub hint: Hint,
-    /// Set if another transaction is inserting or deleting this row. The caller must not delete a row that another
-    /// transaction is changing, but may read the partition that the row names.
+    /// The other transaction that is inserting or deleting this delivery hint, if any. The caller must not delete a
+    /// hint that another transaction is changing, but may pop from the hint's partition.
     pub in_progress: Option<InProgress>,
     /// Whether the group may have more partitions to check for messages now.
     pub others_wait: bool,
-    /// Whether this is the group's row with the earliest time `due_at`.
+    /// Whether this delivery hint has the earliest due time of all the consumer group's hints.
     pub is_oldest: bool,
-    /// The latest `due_at` that this call of [`each_due`] reads.
+    /// [`each_due`] ignores delivery hints that become due after this time.
     pub visited_until: i64,
 }
 
-/// Calls `visit` with each row that tells the group to check for messages by the time `now`, oldest first, until
-/// `visit` returns `false`.
+/// Calls `visit` with each of the group's delivery hints that is due, oldest first, until `visit` returns `false`.
 pub fn each_due<E>(
     tables: &Tables,
     gid: i64,
@@ -205,7 +204,7 @@ pub fn each_due<E>(
     let mut limit = 8;
     let scan = HintScan::begin(gid);
     let mut from = (scan.from, i64::MIN);
-    // The next scan can start at this time, because no existing or future row of the group is due earlier.
+    // No existing or future hint of the group is due before the time `lowest`, so the next index scan can start there.
     let mut lowest = scan.started - MAX_WRITE_DELAY;
     let mut enough = false;
     let mut is_oldest = true;
@@ -251,7 +250,7 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the rows that tell the group to check for messages at or before the time `since`.
+/// Returns the consumer group's delivery hints that became due at or before the time `since`.
 pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
@@ -260,12 +259,12 @@ pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
         .collect()
 }
 
-/// Returns the first group with a key of at least `gid` that may have messages to read, now or later, so that the
-/// caller can skip the others. Returns `i64::MAX` if no group with a key of at least `gid` has a partition to check for
-/// messages. `candidates` is the number of groups that the caller would otherwise check for messages one by one.
+/// Returns the lowest group id from `gid` on that has a delivery hint, or `i64::MAX` if there is none, so that the
+/// caller can skip groups without messages. The argument `candidates` is the number of groups that the caller would
+/// have to check one by one without this function.
 ///
-/// The index scan can be slow while an old snapshot keeps VACUUM from removing deleted rows. If two scans in a row take
-/// too long, this function skips no groups for some time, so the caller must check each one for messages.
+/// Scanning the index of delivery hints can be slow while an old snapshot blocks VACUUM. After two consecutive slow
+/// index scans, this function stops scanning for some time, and reports that every group may have messages.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
@@ -282,11 +281,10 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     found
 }
 
-/// Returns the earliest time at which the group should check a partition for messages. Returns `None` if the group has
-/// no partition to check, now or later.
+/// Returns the due time of the consumer group's earliest delivery hint, or `None` if the group has no hints.
 ///
-/// If two index scans in a row take too long, this function temporarily searches only the next second
-/// ([`SHORT_RANGE`]). If a search of only the next second finds nothing, returns the end of that second.
+/// After two consecutive slow index scans, this function temporarily looks only one second ([`SHORT_RANGE`]) ahead, and
+/// returns the end of that second if no hint is due by then.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     let begun = clock::now();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
@@ -301,7 +299,7 @@ pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
         } else if let Some(until) = f.get_mut(&gid) {
             *until = ended + (ended - begun) * 20;
         } else {
-            // Do not react to a single slow scan, because the operating system may only have suspended this process.
+            // Tolerate one slow index scan, because the operating system may have suspended this process during it.
             f.insert(gid, ended);
         }
     });
@@ -319,10 +317,9 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
 
-/// Returns the earliest time at which the group should check a partition for messages. Returns `None` if the group has
-/// no partition to check up to the time `upto`.
+/// Returns the due time of the consumer group's earliest delivery hint, or `None` if no hint is due by the time `upto`.
 ///
-/// Ending the scan at the time `upto` avoids reading deleted rows, which pile up while an old snapshot blocks VACUUM.
+/// The index scan ends at the time `upto` to read fewer deleted hints, which pile up while VACUUM is blocked.
 pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
     let hint_scan = HintScan::begin(gid);
     let mut lowest = hint_scan.started - MAX_WRITE_DELAY;
@@ -337,7 +334,7 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
             lowest = lowest.min(due_at);
-            // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
+            // Ignore hints that another transaction has not committed yet, because that transaction wakes the waiting
             // consumers when it commits.
             if !matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
                 found = Some(due_at);

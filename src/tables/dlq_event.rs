@@ -3,8 +3,8 @@
 use crate::pg::spi::{self, uuid};
 use serde_json::Value;
 
-/// Adds an action of the session's user to the audit log. The user's name is the setting `queen.actor`, or the login if
-/// the setting is empty.
+/// Adds an action of the session's user to the audit log. The audit log takes the user's name from the setting
+/// `queen.actor`, or from the PostgreSQL login if that setting is empty.
 pub fn note(action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
     insert(None, action, dlq_id, queue, detail);
 }

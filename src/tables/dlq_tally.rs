@@ -1,6 +1,6 @@
-//! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text).
-//! Transactions insert delta rows instead of updating a count, so that they do not wait for each other. Automatic
-//! maintenance and queries of the counts later sum up the inserted rows, and replace them with their totals.
+//! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text). To
+//! change a count, a transaction inserts a row with the difference, so that it need not wait for other transactions.
+//! Automatic maintenance and queries of the counts later merge the rows of each count into one.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
@@ -13,7 +13,7 @@ use crate::tables::dead_letter_record::Record;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
-/// Approximate number of surplus rows at which a query of the dead letter counts also compacts their table.
+/// A query of the dead letter counts also merges their rows if that would save about this many rows or more.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 
 /// The number of dead letters with the same queue, group, error and status.
@@ -25,7 +25,7 @@ pub struct Kind {
 
 pub struct Kinds {
     pub found: Vec<Kind>,
-    /// Number of all dead letters of the tenant, including those that do not match the filter.
+    /// Number of all dead letters of the tenant, including those that do not match the caller's search filter.
     pub total: i64,
 }
 
@@ -81,9 +81,9 @@ pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
     kinds
 }
 
-/// Merges the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. The caller
-/// has read `rows` rows of counts, which merging would reduce to `groups` rows. The table `dlq_tally_filed` counts new
-/// dead letters, and has no index, so that inserts are fast.
+/// Compacts the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. The
+/// arguments `rows` and `groups` estimate how many rows the counts take before and after compaction. The table
+/// `dlq_tally_filed` counts new dead letters, and has no index, so that inserts are fast.
 fn merge_if_needed(rows: i64, groups: i64) {
     if transaction::may_clean_up() && (rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed()) {
         merge();
@@ -95,9 +95,9 @@ fn has_many_filed() -> bool {
     !spi::select("reading the counts of dead letters", statement, &[MAX_UNMERGED_ROWS.into()], |_| Ok(())).is_empty()
 }
 
-/// Merges the counts of dead letters with the same kind, status and minute into one row. Counts that are over an hour
-/// old are no longer kept per minute, but as one total per kind of failure and status. Does nothing if another session
-/// is merging counts.
+/// Merges the counts of dead letters with the same kind of failure, status and minute into one row. Counts that are
+/// over an hour old are no longer kept per minute, but as one total per kind of failure and status. Does nothing if
+/// another session is already merging the dead letter counts.
 pub fn merge() {
     if !lock(Creation::Tally, IfLocked::Skip) {
         return;

@@ -4,14 +4,13 @@ use crate::pg::spi::{self, read_time};
 
 /// Progress of automatic maintenance. Times are in microseconds since 2000-01-01 UTC. Durations are in microseconds.
 pub struct Progress {
-    /// Key of the queue with which the next maintenance step continues, or 0 if the next step starts with the first
-    /// queue.
+    /// Id of the queue with which maintenance continues, or 0 if maintenance starts again with the first queue.
     pub qid: i64,
     pub pid: i64,
     pub due_at: i64,
-    /// Total duration of the steps in the current maintenance round. A maintenance round goes through all queues.
+    /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
-    /// Duration of the last maintenance round.
+    /// Time that maintenance spent on its previous round through all queues.
     pub last_spent: i64,
     pub ended_at: i64,
     /// Time at which maintenance last deleted outdated rows, such as those of dropped consumer groups and partitions.

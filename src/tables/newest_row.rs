@@ -1,9 +1,9 @@
-//! Callers often need only the newest of many rows with the same key, for example the last messages of a partition.
-//! Each backend caches the index position of each key's newest row, and starts its next scan there.
+//! Speeds up finding the newest of many rows with the same index prefix, for example a partition's last messages. For
+//! each index prefix, a backend caches the newest row's sequence number or offset, and starts its next scan there.
 //!
-//! A scan that starts at the cached position reads few index entries, because newer rows always have higher positions
-//! in the index. Without a cached position, a scan is slower, because it reads all of the key's entries on an index
-//! page. If a scan from the cached position finds no row, the caller must scan all rows with this key.
+//! An index scan from a cached sequence number reads few entries, because newer rows always have higher numbers.
+//! Without this cache, PostgreSQL would read all matching entries of an index page just to return the newest. If an
+//! index scan from a cached sequence number finds no row, the caller must scan again without that lower bound.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ impl<K: Eq + Hash + Copy> NewestRowCache<K> {
         self.0.borrow().as_ref()?.get(&key).copied()
     }
 
-    /// Clears the cached positions, because a rollback may have removed the rows at these positions.
+    /// Clears the cache, because a rollback may have removed the rows that it remembers as the newest.
     pub fn clear(&self) {
         *self.0.borrow_mut() = None;
     }

@@ -1,6 +1,6 @@
-//! The table `parallel_cursor` tracks which messages pops have handed out from a parallel partition, on which several
-//! consumers of a group work at once (see [`queen_core::parallel::Received`]). If a cursor has several rows, the one
-//! with the highest `seq` is current, even if it is uncommitted.
+//! Stores a consumer group's cursor (read position) in a parallel partition, on which several of the group's consumers
+//! work at once (see [`queen_core::parallel::Received`]). If the table has several rows for one group and partition,
+//! the row with the highest sequence number (`seq`) is current, even if it is uncommitted.
 
 use crate::pg::advisory_lock::{Creation, lock, share, unlock_shared};
 use crate::pg::datum::Value;
@@ -20,7 +20,7 @@ thread_local! {
 }
 
 /// Returns whether several consumers of the group may work on the partition at the same time. Always returns `false`
-/// for a group that is set to skip all but the newest message of each partition.
+/// for a group that uses conflation (gets only the newest message of each partition).
 pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
     queue.options.parallel.includes(&partition.name) && !group.conflation
 }
@@ -41,8 +41,8 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
     table.scan(0, &keys, visibility)
 }
 
-/// Calls `visit` with each row of the group's cursor in the partition, newest first, until `visit` returns `false`.
-/// Includes uncommitted rows.
+/// Calls `visit` with each stored version of the consumer group's cursor in the partition, committed or not, newest
+/// first, until `visit` returns `false`.
 fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bool) {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
@@ -66,7 +66,7 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     }
 }
 
-/// Returns the newest row of the group's cursor, or `None` if the group has not read this partition yet.
+/// Returns the newest version of the consumer group's cursor, or `None` if the group has not read this partition yet.
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, |row| {
@@ -76,8 +76,8 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     newest
 }
 
-/// Returns the state of the transaction that wrote a cursor row (running, committed or rolled back), and that row's
-/// TID. The argument `row` is the row's sequence number.
+/// Finds the version of a consumer group's cursor that has the sequence number `row`, and returns its TID and whether
+/// the transaction that wrote it is running, committed or rolled back.
 pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
@@ -88,8 +88,8 @@ pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<
     }
 }
 
-/// Returns the state of the transaction that has written a row, like [`writer`], but treats rows of this transaction as
-/// committed.
+/// Returns whether the transaction that wrote a version of a consumer group's cursor is running, committed or rolled
+/// back, but counts the current transaction as committed.
 pub fn other_writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> Writer {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
@@ -107,14 +107,14 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
     let mut drained = None;
     each(tables, gid, pid, |row| {
         drained = Some(drained == Some(true) || row.received.upto >= tail);
-        // Stop reading rows at the newest committed row, because older rows are outdated.
+        // Stop at the newest committed version of the consumer group's cursor, because it replaces all older versions.
         row.writer != Writer::Committed && drained != Some(true)
     });
     drained
 }
 
-/// Inserts a new row for the group's cursor in the partition, and deletes the rows in `replaced`. The caller holds a
-/// lock that keeps other sessions from writing the same cursor.
+/// Inserts a new version of the consumer group's cursor, and deletes the old versions listed in `replaced`. The caller
+/// holds a lock that keeps other sessions from writing this group's cursor in this partition.
 pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[Tid]) {
     let table = tables.parallel_cursor().borrow();
     let taken = next.taken_to_bytes();
@@ -129,15 +129,13 @@ pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[T
     replaced.iter().for_each(|&tid| table.delete(tid));
 }
 
-/// Clears the cached positions of the newest rows in the table `parallel_cursor`, because a rollback may have removed
-/// these rows.
+/// Forgets which version of each group's cursor is the newest, because a rollback may have removed that version.
 pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
-/// Deletes outdated rows of the table `parallel_cursor`. A cursor's old row reappears if the transaction that deleted
-/// it is rolled back. Skips rows that running transactions have deleted, because consumers may keep their transactions
-/// open for long.
+/// Deletes outdated versions of the consumer groups' cursors, which remain if the transaction that deleted them is
+/// rolled back. Does not wait for locked rows, because a consumer may keep its transaction open for a long time.
 pub fn remove_outdated() -> i64 {
     spi::as_owner(|client| {
         client
@@ -162,14 +160,14 @@ pub fn remove_orphans() -> i64 {
 }
 
 /// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller has
-/// called [`lock_alone`].
+/// locked out the group's pops with [`lock_alone`].
 pub fn replace_all(tables: &Tables, gid: i64, pid: i64, upto: i64) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);
 }
 
-/// Deletes a group's cursor in the partition. The caller has called [`lock_alone`].
+/// Deletes a group's cursor in the partition. The caller has locked out the group's pops with [`lock_alone`].
 pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
@@ -180,14 +178,14 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
         }
     }
     for tid in found {
-        // Lock the row, because maintenance may be deleting it.
+        // Lock this version of the group's cursor first, because automatic maintenance may be deleting it too.
         if table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
             table.delete(tid);
         }
     }
 }
 
-/// Until this transaction ends, keeps the group's other pops out of all partitions that its consumers read in parallel.
+/// Prevents other transactions from popping for this group from any parallel partition until this transaction ends.
 /// Waits for all other open transactions in which the group has popped from this partition.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
@@ -196,7 +194,7 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction has locked the group's cursors against pops with [`lock_alone`].
+/// Returns whether another transaction has locked out the group's pops with [`lock_alone`] to change a read position.
 pub fn is_being_moved(gid: i64) -> bool {
     let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
     if is_free {
@@ -220,8 +218,8 @@ fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
 pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
-    // Scan twice, because `IncludingUncommitted` may miss a row that a pop is replacing, and `LatestSnapshot` misses
-    // uncommitted rows.
+    // Scan the group's cursors with two visibility modes, because `IncludingUncommitted` may miss a row that a pop is
+    // replacing, and `LatestSnapshot` misses uncommitted rows.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], visibility);
         found.extend(std::iter::from_fn(|| scan.forward().map(|row| row.int8(1))));
@@ -231,7 +229,7 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     found
 }
 
-/// Returns whether any group of the queue has a row in the table `parallel_cursor`, committed or not.
+/// Returns whether at least one group of the queue has a row in the table `parallel_cursor`, committed or not.
 pub fn any_of_queue(tables: &Tables, qid: i64) -> bool {
     subscription::of_queue(tables, qid).iter().any(|group| !of_group(tables, group.gid).is_empty())
 }

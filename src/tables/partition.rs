@@ -48,7 +48,7 @@ pub fn by_id(tables: &Tables, id: u128) -> Option<Partition> {
     table.find_unique(2, &[KeyColumn::Uuid(3, id)], from_row)
 }
 
-/// Returns at most `limit` of the queue's partitions with a key above `after`, in order of creation.
+/// Returns at most `limit` of the queue's partitions whose `pid` exceeds the argument `after`, in order of creation.
 pub fn after(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<Partition> {
     page(tables, qid, after, limit, Visibility::CommittedNow).into_iter().map(|(partition, _)| partition).collect()
 }
@@ -61,8 +61,8 @@ pub fn all(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
     all_after(tables, qid, 0)
 }
 
-/// Returns the queue's partitions that were created after the partition `pid`, in order of creation. Reads the
-/// partitions page by page, while the caller uses the iterator.
+/// Returns the queue's partitions that were created after the partition `pid`, in order of creation. The iterator reads
+/// the partitions lazily, in batches.
 pub fn all_after(tables: &Tables, qid: i64, pid: i64) -> impl Iterator<Item = Partition> {
     let mut next = Some(pid);
     let pages = std::iter::from_fn(move || {
@@ -73,7 +73,7 @@ pub fn all_after(tables: &Tables, qid: i64, pid: i64) -> impl Iterator<Item = Pa
     pages.flatten()
 }
 
-/// Returns at most `limit` partitions of a queue whose names come after `after`, sorted by name.
+/// Returns at most `limit` partitions of a queue in order of name, starting past the name given in `after`.
 pub fn by_name(tables: &Tables, qid: i64, after: &str, limit: usize) -> Vec<Partition> {
     let table = tables.partition().borrow();
     let keys = [eq(1, Value::Int8(qid)), cmp(2, Compare::Greater, Value::Text(after))];
@@ -81,8 +81,8 @@ pub fn by_name(tables: &Tables, qid: i64, after: &str, limit: usize) -> Vec<Part
     std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).take(limit).collect()
 }
 
-/// Returns partitions like [`after`], but includes partitions that other transactions are creating. The `bool` next to
-/// a partition is `true` if the transaction that creates the partition is still running.
+/// Lists a queue's partitions like the function [`after`], but includes those that other transactions are creating.
+/// Each partition is paired with a `bool` that is `true` if another transaction is still creating it.
 pub fn after_with_uncommitted(tables: &Tables, qid: i64, after: i64, limit: usize) -> Vec<(Partition, bool)> {
     page(tables, qid, after, limit, Visibility::IncludingUncommitted)
 }
@@ -99,7 +99,7 @@ fn page(tables: &Tables, qid: i64, after: i64, limit: usize, visibility: Visibil
     found
 }
 
-/// Returns whether a partition with this key exists, or another transaction is creating it.
+/// Returns whether the partition `pid` exists, or another transaction is creating it.
 pub fn is_known(tables: &Tables, pid: i64) -> bool {
     let table = tables.partition().borrow();
     let mut scan = table.scan(1, &[eq(1, Value::Int8(pid))], Visibility::IncludingUncommitted);
@@ -107,8 +107,8 @@ pub fn is_known(tables: &Tables, pid: i64) -> bool {
 }
 
 /// Prevents other transactions from creating partitions of this queue until this transaction ends. Waits until all
-/// running transactions that have created partitions of this queue have ended. A caller that drops the queue must also
-/// lock the queue's row, because [`prevent_drop`] sometimes locks only this row.
+/// running transactions that have created partitions of this queue have ended. To drop the queue, the caller must also
+/// lock the queue's row, because some transactions that create partitions lock only that row ([`prevent_drop`]).
 pub fn prevent_creation(qid: i64) {
     lock(Creation::Partitions(qid), IfLocked::Wait);
 }
@@ -120,8 +120,8 @@ const MAX_ADVISORY_LOCKS: usize = 100;
 /// Prevents other transactions from dropping the queue until this transaction ends, so that this transaction can create
 /// partitions.
 ///
-/// A transaction uses advisory locks for its first [`MAX_ADVISORY_LOCKS`] queues, and row locks for the rest. A row
-/// lock costs a write to the row, but needs no space in PostgreSQL's lock table.
+/// A transaction protects its first [`MAX_ADVISORY_LOCKS`] queues with advisory locks, and further ones with row locks.
+/// Locking a queue's row costs a write, but needs no space in PostgreSQL's lock table.
 pub fn prevent_drop(tables: &Tables, qid: i64) {
     if transaction::count_queue_lock() <= MAX_ADVISORY_LOCKS {
         share(Creation::Partitions(qid), IfLocked::Wait);
@@ -131,10 +131,10 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 }
 
 /// Returns the partition with this name, and creates it if it does not exist. If another transaction is creating the
-/// partition, waits until that transaction ends. The caller has called [`prevent_drop`].
+/// partition, waits until that transaction ends. The caller has locked the queue with [`prevent_drop`].
 ///
-/// Invariant: the partitions of a queue are inserted in the order of their keys, so that a pop that scans them in that
-/// order, including uncommitted ones, cannot miss one that is being created.
+/// Invariant: a queue's partitions are inserted in the order of their ids (`pid`), so that no new partition can appear
+/// among the ids that a pop has already scanned, provided that the pop also reads uncommitted rows.
 pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     loop {
         lock(Creation::PartitionKey(qid), IfLocked::Wait);
@@ -193,7 +193,7 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 /// locked.
 pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
     spi::as_owner(|client| {
-        // Ignore rows with a negative partition key, which stands for a whole range of partitions.
+        // Ignore negative values of `pid`, because they stand for a range of partitions, not for a dropped partition.
         let gone = format!(
             "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
               AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"

@@ -40,7 +40,7 @@ fn with_current<T>(tables: &Tables, f: impl FnOnce(&mut Cache) -> T) -> T {
     })
 }
 
-/// Stores a cache entry, unless an invalidation that arrived during the caller's lookup may have made it outdated.
+/// Caches a queue or partition, unless the cache was invalidated while the caller was reading the entry's row.
 fn store_if_current(tables: &Tables, generation: u64, store: impl FnOnce(&mut Cache)) {
     with_current(tables, |cache| {
         if cache.generation == generation {
@@ -73,7 +73,7 @@ pub fn partition(tables: &Tables, qid: i64, name: &str) -> Option<Rc<Partition>>
     Some(partition)
 }
 
-/// Removes a queue and one of its partitions from the cache, because one of them was dropped.
+/// Removes a queue and one of its partitions from the cache, because the queue or the partition was dropped.
 pub fn forget(queue: &Queue, partition: &str) {
     CACHE.with_borrow_mut(|cache| {
         cache.queues.remove(&(queue.tenant, queue.name.clone()));

@@ -31,8 +31,8 @@ struct CachedLookup {
     tenant: u128,
     name: String,
     read_at: i64,
-    /// The value of [`queue_generation`] just before this backend searched for the queue. If [`queue_generation`] has
-    /// changed, the cached queue may be outdated.
+    /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. If another
+    /// invalidation has arrived since the queue was cached, the queue may have changed.
     generation: u64,
     /// The queue that was found, or `None` if it did not exist.
     queue: Option<Queue>,
@@ -68,8 +68,8 @@ pub fn find(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> 
     table.find_unique(0, &[KeyColumn::Uuid(1, tenant), KeyColumn::Text(2, name)], from_row).transpose()
 }
 
-/// Returns the queue with this name, faster than [`find`]. May return `None` for a queue that another session has
-/// created within the last second, so callers must search again before they append messages.
+/// Returns the queue with this name, from a cache if possible. May return `None` for a queue that another session has
+/// created within the last second, so callers must look the queue up again before they append messages.
 pub fn find_recent(tables: &Tables, tenant: u128, name: &str) -> Result<Option<Queue>> {
     let (now, generation) = (clock::now(), queue_generation());
     let known = LAST_LOOKUP.with_borrow(|last| {
@@ -96,13 +96,13 @@ pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
     table.find_unique(1, &[KeyColumn::Int8(0, qid)], from_row).transpose()
 }
 
-/// Returns the first queue key that is equal to or greater than `qid`, among the queues of all tenants.
+/// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
 pub fn next_qid(tables: &Tables, qid: i64) -> Option<i64> {
     let table = tables.queue().borrow();
     table.find(1, &[cmp(1, Compare::GreaterOrEqual, Value::Int8(qid))], |row| row.int8(0))
 }
 
-/// Returns the highest key of a committed queue of any tenant, or 0 if there is no queue.
+/// Returns the highest id among the committed queues of all tenants, or 0 if there is no queue.
 pub fn newest(tables: &Tables) -> i64 {
     let table = tables.queue().borrow();
     table.scan(1, &[], Visibility::CommittedNow).backward().map_or(0, |row| row.int8(0))
@@ -123,15 +123,15 @@ pub fn lock_name(tables: &Tables, tenant: u128, name: &str) {
     loop {
         lock(name_lock(tenant, name), IfLocked::Wait);
         let Some(other) = in_progress(tables, tenant, name) else { return };
-        // Unlock the queue's name before waiting for the other transaction, because that transaction may need the lock
-        // again.
+        // Unlock the queue's name before waiting for the transaction that is changing the queue, because that
+        // transaction may need to lock the name again.
         unlock(name_lock(tenant, name));
         other.wait();
     }
 }
 
-/// Locks the name of a queue like [`lock_name`], but does not wait. Returns `false` if another transaction has the
-/// lock, or is creating or dropping the queue.
+/// Locks the name of a queue like [`lock_name`], but does not wait. Returns `false` if another transaction has locked
+/// the queue's name, or is creating or dropping the queue.
 pub fn try_lock_name(tables: &Tables, tenant: u128, name: &str) -> bool {
     if !lock(name_lock(tenant, name), IfLocked::Skip) {
         return false;
@@ -159,8 +159,8 @@ fn in_progress(tables: &Tables, tenant: u128, name: &str) -> Option<InProgress> 
 /// Returns the queue with this name. If the queue does not exist, creates it with the default options of the API that
 /// the client uses (`interface`).
 ///
-/// Unlocks the queue's name right after the insert, so that creating thousands of queues does not fill PostgreSQL's
-/// lock table.
+/// Releases the advisory lock on the queue's name right after creating the queue, so that creating thousands of queues
+/// does not fill PostgreSQL's lock table.
 pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Interface) -> Result<Queue> {
     if let Some(queue) = find(tables, tenant, name)? {
         return Ok(queue);
@@ -177,13 +177,13 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
 /// Prevents other transactions from dropping the queue until this transaction ends, by locking the queue's row.
 pub fn keep(tables: &Tables, qid: i64) {
     let table = tables.queue().borrow();
-    // Try again if another transaction has replaced the queue's row to change its options.
+    // Retry locking the queue's row if another transaction has replaced the row to change the queue's options.
     while let Some(tid) = table.find(1, &[eq(1, Value::Int8(qid))], |row| row.tid)
         && table.lock(tid, Strength::Keep, IfLocked::Wait) != Lock::Held
     {}
 }
 
-/// Creates a queue. The caller has called [`lock_name`], and has checked that the queue does not exist.
+/// Creates a queue. The caller has locked the queue's name ([`lock_name`]), and checked that the name is unused.
 pub fn create(tables: &Tables, tenant: u128, name: &str, options: QueueOptions) -> Result<Queue> {
     transaction::require_durable();
     list_changed();

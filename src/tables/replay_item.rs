@@ -14,13 +14,13 @@ pub struct Outcome {
     pub state: &'static str,
     pub error: Option<String>,
     /// Details of the replay for the audit log, such as the `messageId`, `partitionId` and `offset` of the message in
-    /// the target queue. `detail` is `None` if `state` is `gone`, `refused` or `failed`.
+    /// the target queue. A replay whose outcome is `gone`, `refused` or `failed` has no details.
     pub detail: Option<Value>,
 }
 
 /// Locks the next `count` dead letters of a replay plan. Returns each dead letter's position in the replay plan and its
-/// id, even if the dead letter was deleted. To avoid deadlocks, locks the dead letters in order of id. Sorts the result
-/// by target partition, because all transactions must lock partitions in the same order.
+/// id, even if the dead letter was deleted. To avoid deadlocks, locks the dead letters in order of id. Returns the dead
+/// letters sorted by target partition, because all transactions must lock partitions in the same order.
 pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
     let statement = "WITH item AS MATERIALIZED ( \
               SELECT i.n, i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n >= $2 AND i.n < $2 + $3), \
@@ -36,9 +36,9 @@ pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
     })
 }
 
-/// Stores the outcomes of replays, adds them to the counts of their replay plan, and records them in the audit log.
+/// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
-    // Limit the range of item numbers (`i.n`), so that PostgreSQL does not read all items of the replay plan.
+    // The redundant range condition on `i.n` keeps PostgreSQL from reading all of the plan's rows in `replay_item`.
     let statement = "WITH outcome AS MATERIALIZED ( \
               SELECT * FROM jsonb_to_recordset($3) o (n int, state text, error text, detail jsonb)), \
               item AS ( \

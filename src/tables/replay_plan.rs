@@ -1,5 +1,5 @@
 //! Reads and writes replay plans. A replay plan selects dead letters, and replays them in batches.
-//! [`queen_core::replay_plan`] contains the rules of replay plans.
+//! [`queen_core::replay_plan`] decides when a replay plan may change its state, and how fast it replays.
 
 use crate::pg::spi::{self, read_id, read_time, time, uuid};
 use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
@@ -23,8 +23,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         tenant: read_id(&row["tenant"])?.unwrap_or_default(),
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
-        // A newer version of queen may have written an unknown state. Treat a replay plan in an unknown state as
-        // expired, so that it replays nothing.
+        // If this version of queen does not know a replay plan's state, which a newer version may have written, treat
+        // the plan as expired, so that it replays nothing.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),
         planned_by: row["planned_by"].value()?.unwrap_or_default(),
         approved_by: row["approved_by"].value()?,
@@ -61,8 +61,8 @@ pub fn lock_due(tenant: Option<u128>, now: i64) -> Option<Plan> {
     select(&rest, &[tenant.map(uuid).into(), time(now)]).pop()
 }
 
-/// Locks and returns the replay plans that have passed their time limit, but have not ended yet. Skips replay plans
-/// that another session has locked.
+/// Locks and returns the replay plans that are past their expiry time, but are not yet marked as ended. Skips replay
+/// plans that another session has locked.
 pub fn lock_expired(tenant: Option<u128>, now: i64) -> Vec<Plan> {
     let rest = format!("{LIVE} AND p.expires_at <= $2 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)])
@@ -165,8 +165,8 @@ pub fn approve(id: u128, actor: &str, note: Option<&str>) {
     update_approvals(id, actor);
 }
 
-/// Updates the status of a replay plan's dead letters. An unresolved dead letter is `approved` while an approved replay
-/// plan is going to replay it, and `pending` otherwise.
+/// Updates the status of a replay plan's dead letters. Until a dead letter is replayed or discarded, its status is
+/// `approved` if an approved replay plan is going to replay it, and `pending` otherwise.
 fn update_approvals(id: u128, actor: &str) {
     let statement = "WITH record AS MATERIALIZED ( \
               SELECT r.id, CASE WHEN EXISTS ( \
@@ -193,12 +193,12 @@ fn read_json(statement: &str, args: &[DatumWithOid<'_>]) -> Value {
     json.into_iter().flatten().next().map_or(Value::Null, |json| json.0)
 }
 
-/// Returns, as JSON, the outcomes of the first few messages, which a plan replays as a trial before the rest.
+/// Returns, as JSON, the outcomes of a replay plan's canary: the first few messages, which are replayed as a trial.
 pub fn canary(plan: &Plan) -> Value {
     read_json("SELECT queen.replay_canary($1, $2)", &[uuid(plan.id).into(), plan.canary.into()])
 }
 
-/// Returns the result of the SQL function `queen.dlq_plan_status`.
+/// Returns a replay plan's state and progress as JSON, as the SQL function `queen.dlq_plan_status` reports them.
 pub fn status(id: u128) -> Value {
     read_json("SELECT queen.dlq_plan_status($1)", &[uuid(id).into()])
 }

@@ -35,7 +35,7 @@ impl Stored {
         self.parse()?.decompress().map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
 
-    /// Returns the message with index `i` of a segment that [`Stored::open`] has returned.
+    /// Returns the message with index `i` of a decompressed segment.
     pub fn frame_of<'o>(&self, opened: &'o DecompressedSegment<'_>, i: usize) -> Result<Frame<'o>> {
         opened.frame(i).map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
@@ -75,8 +75,7 @@ thread_local! {
     static LAST_BASE: NewestRowCache<i64> = const { NewestRowCache::new() };
 }
 
-/// After a rollback, clears the cached positions of the partitions' newest segments, because the rollback may have
-/// removed these segments.
+/// Forgets which segment of each partition is the newest, because a rollback may have removed that segment.
 pub fn forget_places() {
     LAST_BASE.with(NewestRowCache::clear);
 }
@@ -99,8 +98,7 @@ pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
     }
 }
 
-/// Checks only this backend's cache for a segment of the partition that begins after `offset`. Uncommitted segments
-/// that this backend has seen also count.
+/// Returns whether this backend remembers a segment of the partition, committed or not, that begins after `offset`.
 pub fn has_seen_after(pid: i64, offset: i64) -> bool {
     LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
 }
@@ -112,7 +110,7 @@ pub fn trimmed(tables: &Tables, pid: i64) -> i64 {
     scan.backward().map_or(-1, |row| row.int8(1))
 }
 
-/// Deletes the rows that record how far retention has deleted the messages of a dropped partition.
+/// Deletes a dropped partition's rows from the table `trimmed`, which stores the highest offset deleted by retention.
 pub fn forget_trimmed(tables: &Tables, pid: i64) {
     let table = tables.trimmed().borrow();
     trimmed_rows(&table, pid).into_iter().for_each(|tid| table.delete(tid));
@@ -171,8 +169,8 @@ pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
 
 /// Calls `visit` with the segments that contain the offsets `from` to `upto`, in order, until `visit` returns `false`.
 ///
-/// Stops at the first gap in the offsets, so that callers never skip messages. Offsets can seem to be missing if a scan
-/// passes a segment just before its commit, and then finds the next one.
+/// Stops at the first gap in the offsets, so that callers never skip messages. An index scan can see a gap in the
+/// offsets if it skips an uncommitted segment, and that segment and the next one commit during the scan.
 pub fn walk(
     tables: &Tables,
     pid: i64,
@@ -183,7 +181,7 @@ pub fn walk(
     walk_heads(tables, pid, from, upto, |_, load| visit(load()))
 }
 
-/// Like [`walk`], but loads a segment's messages only if `visit` calls the closure that it is given.
+/// Visits segments like [`walk`], but passes `visit` a closure that loads the segment's messages on demand.
 pub fn walk_heads(
     tables: &Tables,
     pid: i64,
@@ -191,8 +189,7 @@ pub fn walk_heads(
     upto: i64,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
-    // In most calls, a segment begins at the offset `from`. If no segment begins at `from`, search for the segment that
-    // contains this offset.
+    // First try the common case that a segment begins exactly at the offset `from`, because that saves an index lookup.
     if !walk_from(tables, pid, from, upto, &mut visit)?
         && let Some(inside) = at_or_before(tables, pid, from).filter(|head| head.end >= from)
     {
@@ -243,8 +240,8 @@ pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
     if tail.written_at.is_none_or(|at| at < time) {
         return None;
     }
-    // Invariant: the message at `high` was written at or after `time`, and all messages before `low` were written
-    // before `time`.
+    // Invariant: the message at the offset `high` was written at or after the requested time, and all messages below
+    // the offset `low` were written before that time.
     let (mut low, mut high) = (trimmed(tables, pid) + 1, tail.offset);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -254,7 +251,7 @@ pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
                     return Some(head.base.max(low));
                 }
                 high = head.base - 1;
-                // The search for the first segment written at or after `time` ends here if the previous one is older.
+                // The binary search is done if the preceding segment was written before the requested time.
                 match at_or_before(tables, pid, high) {
                     Some(before) if before.created_at >= time => {}
                     _ => return Some(head.base),
@@ -339,7 +336,7 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the previous record of how far messages were deleted, because a concurrent scan may miss the new one.
+    // Keep the partition's previous row in the table `trimmed`, because a concurrent reader may miss the new row.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

@@ -44,12 +44,12 @@ pub struct Subscription {
     pub gid: i64,
     pub qid: i64,
     pub name: String,
-    /// Whether the group is **registered**, which means that it can pop without naming a partition. queen tracks which
-    /// partitions may have messages (delivery hints) only for groups that pop without naming one.
+    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
+    /// let queen choose the partition need delivery hints, which tell pops where to find messages.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group gets only the newest message of each partition. This mode is fixed once the group can pop
-    /// without naming a partition.
+    /// Whether the group gets only the newest message of each partition. A group's conflation setting cannot change
+    /// after its first pop that names no partition.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -93,8 +93,8 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
 /// Returns the consumer groups that a push must notify of its new messages. Includes uncommitted groups, because the
 /// transactions that create them cannot see the messages that this transaction pushes.
 ///
-/// May miss a group while another transaction is replacing the group's row. A group that a push misses during a change
-/// of its row still finds the messages later, when its pops check all partitions of the queue.
+/// May miss a group while another transaction is replacing the group's row. If a push fails to notify a group whose row
+/// is being replaced, the group finds the messages in its next sweep (a check of all partitions).
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
 }
@@ -108,8 +108,8 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
         while let Some(row) = scan.forward() {
             let subscription = from_row(&row);
             match places.get(&subscription.gid) {
-                // A group that another transaction is changing has an old and a new row. Merge the settings of a
-                // group's old and new row, because it is not known yet whether the change will commit.
+                // If another transaction is changing the group, combine the group's old and new settings, because the
+                // change may still commit or roll back.
                 Some(&place) => {
                     let known = &mut found[place];
                     known.registered |= subscription.registered;
@@ -166,11 +166,10 @@ pub struct NewSubscription {
     pub conflation: bool,
 }
 
-/// Creates a group. The caller has called [`lock_group`], and has checked that the group does not exist.
+/// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
 ///
-/// If the group skips existing messages (`Start::New`), its start time is read from the clock only after its row is
-/// inserted. Every push after the group's start time must see the group's row, or it would not tell the group about its
-/// messages.
+/// A group that skips existing messages (`Start::New`) gets its start time only after its row is inserted, so that
+/// every push after that time sees the group and notifies it.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -210,8 +209,8 @@ impl OtherColumns {
     }
 }
 
-/// Reads the row of a group, and locks it until the transaction ends. [`lock_group`] is not enough, because queen does
-/// not take that lock when it pauses a group after too many dead letters.
+/// Reads the row of a group, and locks it until the transaction ends. The group's row needs a lock of its own, because
+/// queen pauses a group with too many dead letters without taking the advisory lock of [`lock_group`].
 fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();
@@ -229,8 +228,8 @@ fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumn
     }
 }
 
-/// Applies `change` to a group's row in the table `subscription`, unless `change` returns `None`. Returns whether the
-/// group's row has changed.
+/// Lets the closure `change` edit a group's row, and stores the row unless the closure returns `None`. Returns whether
+/// the group's row has changed.
 fn replace(tables: &Tables, gid: i64, change: impl FnOnce(&mut Subscription, &mut OtherColumns) -> Option<()>) -> bool {
     let Some((tid, mut subscription, mut rest)) = lock_row(tables, gid) else { return false };
     if change(&mut subscription, &mut rest).is_none() {
@@ -241,7 +240,7 @@ fn replace(tables: &Tables, gid: i64, change: impl FnOnce(&mut Subscription, &mu
     true
 }
 
-/// Deletes a group. The caller has called [`lock_group`].
+/// Deletes a group. The caller has locked the group with [`lock_group`].
 pub fn remove(tables: &Tables, subscription: &Subscription) {
     list_changed();
     if let Some((tid, ..)) = lock_row(tables, subscription.gid) {
@@ -249,7 +248,7 @@ pub fn remove(tables: &Tables, subscription: &Subscription) {
     }
 }
 
-/// Allows a group to pop without naming a partition. The caller has called [`lock_group`].
+/// Allows a group to pop without naming a partition. The caller has locked the group with [`lock_group`].
 pub fn register(tables: &Tables, subscription: &mut Subscription, conflation: bool) {
     replace(tables, subscription.gid, |stored, rest| {
         stored.registered = true;
@@ -261,7 +260,7 @@ pub fn register(tables: &Tables, subscription: &mut Subscription, conflation: bo
 }
 
 /// Changes the position at which a group starts to read partitions that it has not read yet. Returns `false` if the
-/// group does not exist. The caller has called [`lock_group`].
+/// group does not exist. The caller has locked the group with [`lock_group`].
 pub fn set_start(tables: &Tables, gid: i64, start_at: i64) -> bool {
     replace(tables, gid, |stored, rest| {
         stored.start_at = start_at;
@@ -291,9 +290,9 @@ pub fn resume(tables: &Tables, gid: i64) -> bool {
     })
 }
 
-/// Returns the time at which the group was last resumed, or `i64::MIN` if it was never resumed. Dead letters from
-/// before the last resume do not count when queen decides whether to pause the group. Returns `None` if the group is
-/// already paused or does not exist.
+/// Returns the time at which the group was last resumed, or `i64::MIN` if it was never resumed. When queen decides
+/// whether to pause a group for too many dead letters, it counts only those since the group was last resumed. Returns
+/// `None` if the group is already paused or does not exist.
 pub fn counts_since(tables: &Tables, gid: i64) -> Option<i64> {
     let table = tables.subscription().borrow();
     table
@@ -318,8 +317,8 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     ])
 }
 
-/// Deletes the rows of `table` that belong to consumer groups that do not exist. Rows without a group can remain after
-/// the group is dropped or its creation is rolled back, because pushes also write rows for uncommitted groups.
+/// Deletes the rows of `table` that belong to consumer groups that do not exist. A push also writes rows such as
+/// delivery hints for groups that are being created or dropped, so these rows can outlive their group.
 pub(super) fn delete_rows_without_group(table: &str) -> i64 {
     spi::as_owner(|client| {
         let mut n = 0;
@@ -331,8 +330,7 @@ pub(super) fn delete_rows_without_group(table: &str) -> i64 {
             gids.extend(row["gid"].value::<i64>()?);
         }
         for gid in gids {
-            // Open the tables inside the SPI connection, because closing the connection frees the memory of their
-            // scans.
+            // Keep the `Tables` value inside the SPI connection, because disconnecting frees the memory of index scans.
             if !is_known(&Tables::default(), gid) {
                 n += client.update(&format!("DELETE FROM queen.{table} WHERE gid = $1"), None, &[gid.into()])?.len();
             }

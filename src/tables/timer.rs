@@ -1,5 +1,5 @@
 //! Stores timers. A timer is a row with a scheduled message, which queen pushes to its queue at a later time. The
-//! module `broker/timer.rs` checks keys, times and payloads before it calls this module.
+//! module `broker/timer.rs` validates a timer's key, delivery time and payload before it calls this module.
 
 use crate::pg::clock;
 use crate::pg::spi::{self, Prepared, uuid};
@@ -22,7 +22,7 @@ pub struct Timer {
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
-    /// The API through which the message was scheduled, whose default options apply if the queue must be created.
+    /// The API through which the message was scheduled. A missing queue is created with that API's default options.
     pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
@@ -89,9 +89,9 @@ thread_local! {
     ) };
 }
 
-/// Stores a scheduled message, or replaces the scheduled message with the same key. Returns whether the new message has
-/// replaced another scheduled message. If a running transaction has changed or deleted the scheduled message, waits
-/// until that transaction ends.
+/// Stores a scheduled message, or replaces the one that has the same queue and timer key. Returns whether an existing
+/// scheduled message was replaced. If a running transaction has changed or deleted the scheduled message, waits until
+/// that transaction ends.
 pub fn put(timer: &NewTimer<'_>) -> bool {
     let values = [
         uuid(timer.tenant).into(),
@@ -113,9 +113,9 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     replaced.first() == Some(&Some(true))
 }
 
-/// Deletes a scheduled message, and returns its id for detecting duplicates (`transaction_id`). Returns `None` if no
-/// scheduled message has this key, or if its `transaction_id` is not the one that the caller requires in `only`. If a
-/// running transaction has changed or deleted the scheduled message, waits until that transaction ends.
+/// Deletes a scheduled message, and returns its transaction id (deduplication key). Returns `None` if the timer does
+/// not exist, or if the argument `only` is set and differs from the message's transaction id. If a running transaction
+/// has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
@@ -128,16 +128,16 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id, if it was postponed by at most `postponed_by` microseconds. The search
-/// starts at the time for which the message was first scheduled, which is encoded in its id. Returns `false` if no
+/// Deletes the scheduled message with this id. A message id encodes the original delivery time, so this function
+/// searches only the timers that are due between that time and `postponed_by` microseconds later. Returns `false` if no
 /// message was deleted. If a running transaction has changed or deleted the scheduled message, waits until that
 /// transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
     let statement =
         "DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 AND message_id = $3 AND due_at BETWEEN $4 AND $5";
-    // Search one more millisecond in both directions, because the timestamp that is encoded in a message id may be
-    // rounded to milliseconds.
+    // Widen the searched range of due times by a millisecond at both ends, because the timestamp that is encoded in a
+    // message id may be rounded to milliseconds.
     let (from, to) = (spi::time(time - 1000), spi::time(time.saturating_add(postponed_by).saturating_add(1000)));
     let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into(), from, to];
     spi::execute("deleting a timer", statement, &values) > 0
@@ -160,9 +160,9 @@ pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
 /// The times at which the next scheduled messages of a tenant are due.
 pub struct Demand {
     pub tenant: u128,
-    /// The time of the earliest due timer, locked or not, or `None` if no timer is due.
+    /// The due time of the tenant's most overdue timer, even if its row is locked, or `None` if no timer is due.
     pub due: Option<i64>,
-    /// The time of the earliest scheduled message that is not due yet, or `None` if there is no such message.
+    /// The due time of the earliest scheduled message that is not due yet, or `None` if there is no such message.
     pub next: Option<i64>,
 }
 
@@ -194,8 +194,8 @@ pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
 }
 
 /// Locks the scheduled messages of the given tenants that are due between the times `from` and `now`, the earliest
-/// first. Returns the messages sorted by destination and time. For each tenant, returns at most `max_timers` messages,
-/// and stops after `max_bytes` of payloads. Skips scheduled messages that other transactions have locked.
+/// first. Sorts the result by tenant, queue, partition and delivery time. For each tenant, returns at most `max_timers`
+/// messages, and stops after `max_bytes` of payloads. Skips timers that other transactions have locked.
 pub fn lock_due(tenants: &[u128], from: i64, now: i64, max_timers: i64, max_bytes: i64) -> Vec<Timer> {
     let statement = format!(
         "SELECT {COLUMNS} FROM unnest($1::uuid[]) s (tenant) CROSS JOIN LATERAL ( \
@@ -223,7 +223,7 @@ pub fn delete_locked(timers: &[Timer]) {
 }
 
 /// Postpones scheduled messages that could not be pushed, and stores the error of the last attempt. The caller has
-/// locked the rows of these messages.
+/// locked the timers' rows.
 pub fn postpone_locked(timers: &[Timer], due_at: i64, error: &str) {
     let statement = "UPDATE queen.timer SET due_at = $2, last_error = $3 WHERE ctid = ANY ($1::tid[])";
     spi::execute("postponing timers", statement, &[positions(timers).into(), spi::time(due_at), error.into()]);

@@ -23,7 +23,7 @@ pub struct Name {
     pub traces: i64,
     pub messages: i64,
     pub last_seen_at: i64,
-    /// Number of all trace names, including names on other pages of the list.
+    /// Total number of trace names that match the query, before pagination.
     pub total: i64,
 }
 
@@ -31,7 +31,7 @@ pub struct Name {
 const COLUMNS: &str = "t.id, t.queue, t.partition, t.partition_id, t.transaction_id, t.consumer_group, t.event_type, \
     t.data, t.names, t.created_at";
 
-/// Stores a consumer's note on a message, and indexes it under each name that the consumer has given it.
+/// Stores a trace (a consumer's note on a message), and indexes it under each name that the consumer has given it.
 pub fn insert(tenant: u128, t: &Trace) {
     let statement = "WITH noted AS (
              INSERT INTO queen.trace (id, tenant, queue, partition, partition_id, transaction_id, transaction_hash,
@@ -94,7 +94,7 @@ pub fn of_name(tenant: u128, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
     )
 }
 
-/// Returns the names that consumers have given to their notes on messages, most recently used first.
+/// Returns the names that consumers have given to traces, most recently used first.
 pub fn names(tenant: u128, only: Option<&str>, limit: i32, skip: i32) -> Vec<Name> {
     let statement = "
         WITH RECURSIVE leap (name) AS (

@@ -1,13 +1,12 @@
 //! Finds messages by their transaction ids: texts such as `order-1`, by which queen recognises a repeated push. The
-//! table `transaction_id` contains only hashes of the ids, so the caller must also compare the id in the message
-//! itself.
+//! table stores only hashes of transaction ids, so callers must read each message found to rule out a collision.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Key, Visibility, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength};
 use crate::pg::table::Tables;
 
-/// Returns the offsets of a partition's messages whose id for detecting duplicates has this hash.
+/// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
 pub fn candidates(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
     let table = tables.transaction_id().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
@@ -41,8 +40,8 @@ fn delete_where(tables: &Tables, keys: &[Key<'_>], matches: impl Fn(&Row<'_>) ->
             }
         }
     }
-    // Skip rows that another transaction is deleting. Retention may delete the row for an old message's id at the same
-    // time as a push that reuses the id.
+    // Skip locked rows, because two transactions may delete the row of an old transaction id at once: one that applies
+    // retention, and one that pushes a new message with the same id.
     found.retain(|&tid| table.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held);
     found.into_iter().for_each(|tid| table.delete(tid));
 }
