@@ -139,8 +139,12 @@ pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
 pub fn first_due_after(tables: &Tables, gid: i64, pid: i64, time: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::Greater, Value::Time(time))];
-    let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
-    std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
+    let first = |visibility| {
+        let mut scan = table.scan(0, &keys, visibility);
+        std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
+    };
+    // Scan twice, because a snapshot hides uncommitted leases, and a scan without one can miss a lease being renewed.
+    [Visibility::IncludingUncommitted, Visibility::LatestSnapshot].into_iter().filter_map(first).min()
 }
 
 fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {

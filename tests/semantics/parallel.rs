@@ -262,9 +262,14 @@ async fn retention_by_age_stops_at_a_message_that_is_leased_or_waits_for_a_retry
     assert_eq!(kept().await, "c d");
     db.run("UPDATE queen.delivery SET due_at = now() - interval '1 minute'").await;
     assert_eq!(kept().await, "c d", "the consumers need time to pop the retry");
-    db.run("BEGIN; UPDATE queen.delivery SET due_at = now() - interval '11 minutes'").await;
+    db.run("UPDATE queen.delivery SET due_at = now() - interval '11 minutes'").await;
+    let consumer = db.session().await;
+    consumer.run("BEGIN; SELECT queen.pop('q', 'g', 9, 'Default')").await;
+    assert_eq!(kept().await, "c d", "a transaction is retrying the message");
+    consumer.run("ROLLBACK").await;
+    db.run("BEGIN").await;
     assert_eq!(kept().await, "", "the group has no consumers any more");
-    db.run("ROLLBACK").await;
+    db.run("ROLLBACK; UPDATE queen.delivery SET due_at = now() + interval '1 hour'").await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 5}"#).await;
     assert_eq!(kept().await, "");
 }
