@@ -71,6 +71,8 @@ fn certificates_are_checked_according_to_sslmode() {
     let without_host_name = format!("hostaddr={address} port={port} user=guest dbname=postgres");
     let output = run_list(&without_host_name, &[("PGPASSWORD", "s3 cret")]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = run_list(&format!("host={folder} {without_host_name}"), &[]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("both `hostaddr` and a socket folder"));
     let (connected, error) = connect(address, "sslmode=verify-full&sslrootcert=/nowhere");
     assert!(!connected && error.contains("sslrootcert: cannot read /nowhere"), "{error}");
 }

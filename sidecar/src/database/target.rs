@@ -50,6 +50,9 @@ impl Target {
         config.keepalives_interval(KEEPALIVE_INTERVAL);
         config.tcp_user_timeout(SILENCE_TIMEOUT);
         let is_local = config.get_hosts().iter().all(|host| matches!(host, Host::Unix(_)));
+        if is_local && !config.get_hostaddrs().is_empty() {
+            return Err("the connection string has both `hostaddr` and a socket folder as `host`; remove one".into());
+        }
         if is_local && config.get_ssl_mode() == SslMode::Prefer {
             // PostgreSQL never encrypts connections through a Unix socket.
             config.ssl_mode(SslMode::Disable);
