@@ -2268,7 +2268,7 @@ CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_pa
     AS 'MODULE_PATHNAME', 'queen_dlq_move_v1';
 
 COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
-'Moves the message of a dead letter to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
+'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
 Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
@@ -3329,8 +3329,8 @@ BEGIN
 
     RETURN QUERY
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction'),
-        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease process_once'),
+        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer'),
+        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
         (3, 'Look at queues and messages',
             'status queue_status queues partitions partition_list consumer_groups group_partitions group_lag depths messages message '
             'read search_messages find_messages tail_messages messages_at message_life message_groups find_names rate history'),
@@ -4129,7 +4129,7 @@ CREATE FUNCTION queen.pop(
     AS 'MODULE_PATHNAME', 'queen_pop';
 
 COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
-'Delivers messages of a queue to a consumer group, in order and under a lease. Acknowledge them with ack, ack_lease or nack.
+'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
 A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';

@@ -27,7 +27,7 @@ CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_pa
     AS 'MODULE_PATHNAME', 'queen_dlq_move_v1';
 
 COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
-'Moves the message of a dead letter to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
+'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
 Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;

@@ -57,8 +57,8 @@ BEGIN
 
     RETURN QUERY
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction'),
-        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease process_once'),
+        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer'),
+        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
         (3, 'Look at queues and messages',
             'status queue_status queues partitions partition_list consumer_groups group_partitions group_lag depths messages message '
             'read search_messages find_messages tail_messages messages_at message_life message_groups find_names rate history'),

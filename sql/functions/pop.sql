@@ -64,7 +64,7 @@ CREATE FUNCTION queen.pop(
     AS 'MODULE_PATHNAME', 'queen_pop';
 
 COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
-'Delivers messages of a queue to a consumer group, in order and under a lease. Acknowledge them with ack, ack_lease or nack.
+'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
 A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
