@@ -43,7 +43,7 @@ pub struct Failure<'a> {
     /// The reason why the message became a dead letter, such as `retries_exhausted`, `fatal`, `no_handler`,
     /// `decode_error`, `malformed_envelope`, `expired`, `max_deliveries`, or a reason that the consumer has chosen.
     pub reason: Cow<'a, str>,
-    /// The kind of failure as reported by the consumer, or `None` to derive it from `reason` and `text`.
+    /// The failure class (such as transient) that the consumer has reported, or `None` if queen must infer it.
     pub class: Option<Class>,
     pub code: Option<String>,
     /// Number of earlier failures of the same message.
@@ -59,7 +59,7 @@ thread_local! {
 }
 
 /// Parses the queue's rules for classifying failures (`deadLetterRules`), and the payload fields that it exempts from
-/// redaction (`redactionAllow`). Returns `None` if the queue has neither option.
+/// redaction (`redactionAllow`), or returns `None` if neither option is set.
 pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
     if options.dead_letter_rules.is_empty() && options.redaction_allow.is_empty() {
         return None;
@@ -94,7 +94,7 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
         error(ErrorKind::CorruptSegment, what)
     };
     let head = segment::at_or_before(tables, pid, offset).filter(|h| h.end >= offset).ok_or_else(gone)?;
-    // Search the segment cache before the table, because this session has usually just delivered the failed message.
+    // Try the cache of message segments first, because this session has usually just delivered the failed message.
     let frame = match segment_cache::cached_message(pid, head.base, head.created_at, offset) {
         Some(frame) => frame,
         None => segment::holding(tables, pid, offset).ok_or_else(gone)?.frame(offset)?,
@@ -173,8 +173,8 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Any producer can
-    // start a transaction id with `COPY_PREFIX`, so the prefix alone does not prove that the broker pushed a message.
+    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Check `by_broker`,
+    // because any producer can give a message a `transaction_id` that starts with `COPY_PREFIX`.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
@@ -273,16 +273,16 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
         );
         return Ok(());
     }
-    // Redact the copy for the dead letter queue if the dead letter is redacted, or if an encrypted payload would be
-    // stored as plain text.
+    // Redact the payload that is pushed to the dead letter queue if the dead letter is redacted, or if that queue would
+    // store an encrypted payload as plain text.
     let whole = record.redaction != REDACTED && (!secret || seals);
     let payload = match &evidence.plain {
         Some(plain) if whole => plain.as_ref().to_owned(),
         Some(plain) => redact(plain, allow),
         None => redact("", allow),
     };
-    // The copy in the dead letter queue has a header with the number of attempts to process the message. A delivery
-    // whose lease expired counts as an attempt only if the message has reached the limit `maxDeliveries`.
+    // A message that is copied to a dead letter queue gets a header with its number of processing attempts. Expired
+    // leases count as attempts only if the dead letter was caused by the queue's limit `maxDeliveries`.
     let attempts = match record.reason.as_str() {
         "max_deliveries" => record.attempts,
         _ => record.attempts.min(record.retry_count.saturating_add(1)),
@@ -315,8 +315,8 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the source
-/// queue encrypts its dead letters, the new queue inherits the options `deadLetterPayload` and `redactionAllow`.
+/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If `source`
+/// encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and `redactionAllow`.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
@@ -331,7 +331,7 @@ fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> R
     queue::create(tables, source.tenant, name, options)
 }
 
-/// The payload and the headers that a replay pushes.
+/// The payload and the headers that are pushed again when a dead letter is replayed.
 pub struct Payload {
     pub text: String,
     pub headers: Option<String>,

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::HashMap;
 
-/// Selects the callers for whom an encrypted dead letter's payload is redacted.
+/// Whether the payload of an encrypted dead letter is redacted for all users, or only for unprivileged ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Redaction {
     Always,

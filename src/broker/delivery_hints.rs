@@ -12,8 +12,8 @@
 //!   A transaction must lock a group's cursor before it postpones or deletes the hint that the cursor refers to.
 //! - A **sweep hint** makes pops check the queue's partitions one by one, starting after a given partition.
 //!
-//! When a push races with the acknowledgment of a partition's last message, each writes its change before it checks for
-//! the other's uncommitted change, so at least one of them sees that the new message needs a hint.
+//! If a push races with the acknowledgment of a partition's last message, at least one of them writes a hint for the
+//! new message, because each writes its own rows before it reads the other's uncommitted rows.
 
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -31,8 +31,8 @@ use crate::tables::subscription::{self, Subscription};
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
-/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. Pops scan the index from the
-/// oldest live hint on, so an old hint makes them read many deleted hints that VACUUM cannot remove yet.
+/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. Keeping an old hint slows pops
+/// down, because their index scans start at that hint and read all later deleted hints that await VACUUM.
 const MAX_HINT_AGE: i64 = 1_000_000;
 /// Maximum number of leased partitions that a pop skips without changing their delivery hints. After skipping
 /// `MAX_SKIPPED` partitions, a pop postpones the hint of each further leased partition to the end of its lease.
@@ -67,8 +67,8 @@ pub fn add_for_append(
     };
     let idle = of_parallel
         .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
-        // A group without a cursor in the partition needs a hint only from the first push after the start time of its
-        // subscription. If the clock was set back, timestamps do not show the order of pushes, so each writes a hint.
+        // A group with no cursor in the partition needs a hint only from the first push since its subscription's start.
+        // If the clock was set back, timestamps cannot identify the first push, so treat every push as the first.
         .unwrap_or_else(|| before.written_at.is_none_or(|at| at < group.start_at) || created_at > clock::now());
     // If retention has emptied the partition, write a new hint, because a pop may have deleted the old one.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
@@ -106,8 +106,8 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
 /// hint to the current time.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
-    // Make the new hint due later than all hints that this pop reads, even if the clock was set back, so that the pop
-    // does not visit the same partition twice.
+    // Even if the clock was set back, give a rewritten hint a due time after the time range that this pop scans, so
+    // that the pop does not visit the same partition twice.
     let now = clock::now().max(due.visited_until + 1);
     // Check that the delivery hint still exists, because another pop may have moved or deleted it before this pop
     // locked the group's cursor.
@@ -129,9 +129,9 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
 }
 
 /// Updates a partition's delivery hints after the caller has changed the group's cursor. Deletes the hint that was due
-/// at the end of the previous lease or retry pause (`former_end`). Keeps the hint that the group's cursor refers to
-/// (`hint_at`) until the group has caught up or must pause after a failure. If the group's cursor refers to no existing
-/// hint, writes one for any lease, retry pause or unread messages of the partition.
+/// at the end of the previous lease or retry pause (`former_end`). If the hint recorded in `cursor.hint_at` exists,
+/// keeps it until the group has caught up or must wait for a retry. If `cursor.hint_at` matches no hint, writes a new
+/// hint if the partition is leased, waits for a retry or has unread messages.
 pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
     let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
         return move_to(tables, former_end, cursor, cursor.hinted_at());
@@ -147,7 +147,7 @@ pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor)
     }
 }
 
-/// Minimum number of waiting messages at which pops stay with an ordered partition for [`MESSAGES_PER_TURN`] messages.
+/// Minimum backlog, in messages, at which pops take [`MESSAGES_PER_TURN`] messages in a row from one ordered partition.
 const LONG_BACKLOG: i64 = 100;
 /// Number of messages that pops take from a long backlog before they move on to the next partition. Switching
 /// partitions after each message would nearly double the WAL of a pop and its acknowledgment.
@@ -158,9 +158,9 @@ fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     let Some(lease) = &cursor.lease else { return false };
     let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
     let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
-    // Only the partition with the oldest hint may stay first in line to work off a backlog, because each leased
-    // partition at the front costs all other pops a lookup. After a redelivery, the partition goes to the end of the
-    // line, so that a failing message does not hold up other partitions.
+    // Pops try the oldest hints first and waste a lookup on each leased partition, so of the partitions with a backlog,
+    // only the first may keep its old hint. A partition whose message was redelivered goes behind the other waiting
+    // partitions, so that a failing message does not hold them up.
     let has_long_turn = due.is_oldest && left >= LONG_BACKLOG && cursor.deliveries.attempts() <= 1;
     left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
@@ -187,7 +187,7 @@ fn move_to(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, next: Opti
     }
 }
 
-/// Deletes the unused delivery hint for messages that a pop has found in another way, for example by partition name.
+/// Deletes the hint that a push wrote, after a pop has claimed the pushed messages without it (by partition name, say).
 /// `written_at` is the time at which the oldest claimed message was stored.
 pub fn remove_for_found_messages(tables: &Tables, queue: &Queue, cursor: &Cursor, written_at: i64) {
     delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
@@ -241,8 +241,8 @@ pub fn add_for_damaged(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now() + DAMAGED_RETRY_INTERVAL, pid);
 }
 
-/// Writes a delivery hint for a partition that another transaction is creating, because that transaction has written
-/// none for this consumer group if it pushed before the group existed.
+/// Writes a delivery hint for a partition that an uncommitted push is creating, because the push may have run before
+/// this consumer group existed, and so written no hint for the group.
 pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
@@ -275,7 +275,7 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
 }
 
 /// Writes delivery hints for the redelivery of messages that a group has popped from a parallel partition but not
-/// finished. Pops write no hints for redeliveries as long as their group has popped only by partition name.
+/// finished. A group that has so far popped only from named partitions has no hints for its redeliveries yet.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);
@@ -322,14 +322,14 @@ pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes a group check all partitions after its start position was moved back, because pops might otherwise not find
-/// the older messages.
+/// Makes a group check all partitions after its subscription was changed to start at an earlier time, because pops
+/// might otherwise not find the older messages.
 pub fn sweep_for_new_start(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes each group check all partitions after the queue's delay was shortened, because pops would otherwise find the
-/// waiting messages only after the old delay.
+/// Makes each group check all partitions after the queue's delivery delay was shortened, because pops would otherwise
+/// find the waiting messages only after the old delay.
 pub fn sweep_for_shorter_delay(tables: &Tables, qid: i64) {
     for group in subscription::of_queue(tables, qid).iter().filter(|group| group.registered) {
         delivery_hint::insert_sweep(tables, group.gid, 0);
@@ -355,7 +355,7 @@ pub fn remove_orphans() -> i64 {
 }
 
 /// Moves a group's old hints to the current time, because maintenance drops groups with old hints as idle (option
-/// `groupIdleSeconds`). Pops that name a partition call this function, because they bypass hints and so let them age.
+/// `groupIdleSeconds`). A group that pops by partition name uses no hints, so its hints age although it is active.
 pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
     let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
     if idle_time > 0 {

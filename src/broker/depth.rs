@@ -81,8 +81,8 @@ pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }
 
-/// Counts the messages of a queue by state, for the queue as a whole. For each partition and each consumer group that
-/// reads it, calls `visit` with the group's index in `groups` and its progress in the partition.
+/// Counts the messages of a queue by state, for the queue as a whole. Also passes each consumer group's progress in
+/// each partition that it reads to the callback `visit`, along with the group's index in the slice `groups`.
 fn count(
     tables: &Tables,
     queue: &Queue,

@@ -138,9 +138,8 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 /// this function reads the group's cursors without locking them.
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
-        // An active group's pops replace delivery hints that are a second old, so a much older hint shows that the
-        // group is idle. A parallel partition can have a delivery hint but no waiting messages, so check the age of its
-        // messages, too.
+        // A long overdue delivery hint shows that a group is idle, because pops replace hints that are a second old. A
+        // parallel partition can have a delivery hint but no waiting messages, so check the age of its messages, too.
         return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
@@ -163,9 +162,9 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 }
 
 /// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
-/// The cursor's column `not_before` holds the start of the wait, because any pop or acknowledgment clears that column.
-/// Only groups that always pop by partition name need this function, because for other groups the age of their delivery
-/// hints shows how long messages have waited.
+/// Reuses the group's retry time (`not_before`) as an "idle since" timestamp, because any pop or acknowledgment clears
+/// it. Only groups that always pop by partition name need an "idle since" timestamp, because other groups have delivery
+/// hints whose age shows how long messages have waited.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
@@ -183,8 +182,8 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
 /// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
     let has_popped_in_parallel = |pid| {
-        // Parallel partitions do not record the time of the last pop, so a group that reads them only by name (and thus
-        // has no delivery hints to show its activity) never counts as idle.
+        // A group that reads a parallel partition and always pops by partition name never counts as idle, because no
+        // row records when it last popped from that partition.
         !group.registered
             || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
                 received.unsettled.iter().any(|delivery| delivery.due_at > since)
@@ -203,8 +202,8 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
             }
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
-                // The check for idle groups stores a timestamp in each cursor with waiting messages, and pops and
-                // acknowledgments clear it, so a missing timestamp shows that the group is active.
+                // Count the group as active, because pops and acknowledgments clear the "idle since" timestamp that
+                // `note_waiting_messages` stores in the group's cursor, and that timestamp is missing.
                 None if !group.registered && is_behind(tables, &cursor) => true,
                 None => {
                     segment::at_or_before(tables, pid, cursor.committed).is_some_and(|head| head.created_at > since)

@@ -12,16 +12,16 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::{dead_letter, dlq_event, partition, subscription, timer};
 use queen_core::options::QueueOptions;
 
-/// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if there is no queue with this
-/// name, and no scheduled message for such a queue. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE
-/// transaction, whose snapshot hides new messages.
+/// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
+/// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
+/// snapshot hides new messages.
 pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     if transaction::old_snapshot() {
         let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
-    // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that pushes
-    // a scheduled message also locks that message first.
+    // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that moves
+    // a due message into the queue takes its locks in the same order.
     let had_timers = timer::delete_of_queue(tenant, name);
     queue::lock_name(tables, tenant, name);
     let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(had_timers) };
@@ -29,8 +29,8 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the queue's rows in
-/// the tables `ready`, `cursor` and `delivery`, and then all partitions in order of name. A transaction that both
+/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the delivery hints,
+/// cursors and deliveries of the queue's groups, and then all partitions in order of name. A transaction that both
 /// acknowledges and pushes also locks its group's cursors before any partition.
 fn drop_locked(tables: &Tables, queue: &Queue) {
     // To avoid deadlocks with replays, which lock a dead letter before its partition, delete the dead letters first.

@@ -3,7 +3,7 @@
 //! To change a cursor, this module updates its row in place, which needs no new index entry. If the heap page with a
 //! cursor's row is full, this module inserts a new row with the next sequence number (`seq`), and deletes the old one.
 //! Heap pages fill up while another session holds an old snapshot, because PostgreSQL then keeps all versions of a row.
-//! Reading a cursor starts at its row with the highest `seq`, and so visits at most one page of old row versions.
+//! A reader goes straight to a cursor's newest row (highest `seq`), and so visits at most one heap page of dead tuples.
 
 use crate::pg::advisory_lock::{Creation, lock, unlock};
 use crate::pg::datum::Value;
@@ -26,20 +26,21 @@ pub struct Cursor {
     seq: i64,
     /// The offset up to which the group has finished with all messages, or -1 if it has finished with none.
     pub committed: i64,
-    /// How often the first message after the cursor has failed.
+    /// The number of times that the group's oldest unfinished message in the partition has failed.
     pub retries: i32,
     pub lease: Option<Lease>,
     pub deliveries: DeliveryCounts,
-    /// Time at which the first message after the cursor began to fail, or `None` if it has not failed.
+    /// Time at which the group's oldest unfinished message first failed, or `None` if it has not failed.
     pub failing_since: Option<i64>,
     /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed.
     pub not_before: Option<i64>,
-    /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. `hint_at`
-    /// is a copy that may be outdated, because another transaction may have changed or deleted the delivery hint.
+    /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. The field
+    /// `hint_at` may be outdated, because another transaction may have changed or deleted the delivery hint.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
-    /// The lease id under which the cursor is indexed, or `None` if it has no lease or the lease id encodes its key.
+    /// The lease id for the index that finds cursors by lease, or `None` if there is no lease or its id already encodes
+    /// this cursor's `gid` and `pid`.
     indexed_lease: Option<u128>,
 }
 
@@ -85,9 +86,8 @@ impl Cursor {
         OWN_LEASES.with_borrow(|own| own.contains(&(self.gid, self.pid, lease.id)))
     }
 
-    /// Returns the end time of the lease, or of the pause before a failed message is retried. Returns `None` if the
-    /// cursor has neither a lease nor a retry pause. Pops that search the whole queue check a partition again no later
-    /// than the end of its lease or retry pause.
+    /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. Pops that search
+    /// the whole queue check a partition again no later than the end of its lease or retry pause.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -98,9 +98,9 @@ impl Cursor {
         self.hinted_at().filter(|&time| time > now)
     }
 
-    /// Returns the end of the running lease or retry pause, but only if [`Cursor::hint_at`] equals the argument
-    /// `due_at`. While a lease or retry pause blocks a partition, pops can skip the partition without rewriting its
-    /// delivery hint.
+    /// Returns when the group's running lease or retry pause ends, but only if the delivery hint recorded in this
+    /// cursor ([`Cursor::hint_at`]) is due at `due_at`. While a lease or retry pause blocks a partition, pops can skip
+    /// the partition without rewriting its delivery hint.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
@@ -134,23 +134,23 @@ fn from_row(row: &Row<'_>) -> Cursor {
 }
 
 pub enum LockedCursor {
-    /// The cursor is locked until the transaction ends.
+    /// The consumer group's cursor is locked until the transaction ends.
     Held(Box<Cursor>),
-    /// The cursor does not exist, and only this transaction may create it. If the caller does not create the cursor, it
-    /// must call [`cancel_creation`].
+    /// The group has no cursor in the partition, and this transaction has reserved the right to create it. If the
+    /// caller does not create the cursor, it must call [`cancel_creation`].
     Missing,
     Busy,
 }
 
 /// Locks the cursor of a group in a partition, so that the caller can change it.
 ///
-/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition id. Cursors are locked
-/// by group name, not group id, because a lease can span queues, and a group has a different id in each queue.
+/// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition id. The lock order
+/// uses group names, not group ids, because a lease can span queues, and a group has a different id in each queue.
 pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
     lock_unless(tables, gid, pid, if_locked, |_| false)
 }
 
-/// Locks a group's cursor, unless the predicate `is_busy` is true for it, which gives [`LockedCursor::Busy`].
+/// Locks a group's cursor, or returns [`LockedCursor::Busy`] without locking if the callback `is_busy` returns `true`.
 pub fn lock_unless(
     tables: &Tables,
     gid: i64,
@@ -236,7 +236,7 @@ fn from_newest<T>(table: &Table, gid: i64, pid: i64, mut read: impl FnMut(&mut S
     None
 }
 
-/// Returns whether another transaction has changed the cursor, and has not ended yet.
+/// Returns whether another transaction has an uncommitted change to the group's cursor in the partition.
 pub fn is_being_changed(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |scan, _| scan.in_progress().is_some()).unwrap_or(false)
 }
@@ -251,7 +251,7 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
         }
         committed
     })?;
-    // If no committed row of the cursor was found, retry with a snapshot: a concurrent update may have replaced it.
+    // A scan without a snapshot can miss the group's cursor during a concurrent update, so retry with a snapshot.
     committed
         .or_else(|| scan_from(&table, gid, pid, 0, Visibility::LatestSnapshot).backward().map(|row| from_row(&row)))
 }
@@ -261,8 +261,8 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
-/// Returns the highest offset that another transaction has leased to the group in the partition. If no lease is
-/// visible, but another transaction is changing the cursor, returns the first offset after the cursor.
+/// Returns the highest offset that another transaction has leased to the group in the partition. If another transaction
+/// is changing the group's cursor but no lease is visible, counts the group's next message as leased.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
     let (newest, in_use) =
         from_newest(&tables.cursor().borrow(), gid, pid, |scan, cursor| (cursor, scan.in_progress().is_some()))?;
@@ -292,8 +292,8 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If the cursor has no new row version, the transaction that was updating it has just ended. When the
-            // cursor's new state is unknown, the safe answer is that the group may have settled all messages.
+            // If the updating transaction has just ended, the scan finds no new version of the group's cursor. When in
+            // doubt, report that the group may have caught up, which costs at most an extra delivery hint.
             any |= !has_new_row && !has_new_version;
         }
         any
@@ -339,9 +339,8 @@ pub fn replace(tables: &Tables, cursor: &Cursor) {
     }
 }
 
-/// Releases the advisory lock with which [`lock_newest`] reserves the right to create a missing cursor. The advisory
-/// lock must also be released after inserting a cursor, so that creating many cursors does not fill PostgreSQL's lock
-/// table.
+/// Releases the advisory lock with which [`lock_newest`] reserves the right to create a missing cursor. Inserting a
+/// cursor also releases its advisory lock, so that creating many cursors does not fill PostgreSQL's lock table.
 pub fn cancel_creation(gid: i64, pid: i64) {
     unlock(Creation::Cursor(gid, pid));
 }
@@ -380,7 +379,7 @@ pub fn few_of_group(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>>
     Some(found)
 }
 
-/// Returns the group id and partition id of each cursor, committed or not, that the given index lists under `key`.
+/// Looks up `key` in an index of the table `cursor`, and returns group and partition id of each row, committed or not.
 fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     let table = tables.cursor().borrow();
     let mut found = Vec::new();

@@ -99,8 +99,8 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The index keys ([`kind`]) of dead letters with the same error. An error has one index key per failure class
-    /// (such as transient), because earlier dead letters with the same error may have been classified differently.
+    /// The values of the indexed column [`kind`] that this dead letter's error would have in each failure class (such
+    /// as transient). All failure classes are searched, because one error may be classified differently over time.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,
@@ -116,10 +116,10 @@ impl Cause {
     }
 }
 
-/// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, up to the maximum
-/// `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
+/// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, but stops at the
+/// limit given in `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
 pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
-    // Search the index separately for each pair of `kind` and `status`, to skip dead letters older than `since`.
+    // Run one index scan per pair of the columns `kind` and `status`, so that each scan can start at the time `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
           CROSS JOIN LATERAL (SELECT FROM queen.dead_letter_record r \
                                WHERE r.kind = k.kind AND r.status = s.status COLLATE \"C\" AND r.failed_at >= $4 LIMIT $5) one \
@@ -202,13 +202,13 @@ pub struct Page {
     pub skip: i32,
 }
 
-/// [`list`] always uses the index on the column `kind` if it expects to read at most this many index entries.
+/// If [`list`] expects to read at most this many entries of the index on `kind`, it prefers that to a scan by time.
 const CHEAP_ENTRIES: i64 = 5_000;
 
 /// Returns the dead letters that match a filter, newest failure first.
 ///
 /// Finds dead letters either through the index on the column [`kind`], or by scanning them newest first until the page
-/// is full. The dead letter counts in the table `dlq_tally` show whether index lookups or a scan will be faster.
+/// is full. Chooses the faster query by estimating the matching dead letters from the statistics table `dlq_tally`.
 pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     let kinds = dlq_tally::kinds(tenant, filter);
     let wanted = i64::from(page.limit) + i64::from(page.skip);
@@ -272,8 +272,8 @@ pub fn list(tenant: u128, filter: &Filter<'_>, page: &Page) -> Listed {
     )
 }
 
-/// Returns the dead letters that match the queue, group and status of `filter`, newest failure first. `partition_id`,
-/// `transaction_id` and `ids` restrict the result further, unless they are `None`.
+/// Returns the dead letters that match the queue, group and status of `filter`, newest failure first. The dead letters
+/// must also match each of the arguments `partition_id`, `transaction_id` and `ids` that is not `None`.
 pub fn at(
     tenant: u128,
     partition_id: Option<u128>,

@@ -156,15 +156,15 @@ fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     found
 }
 
-/// Minimum overlap between the time ranges of two successive scans for due redeliveries, in microseconds. A delivery
-/// that is already overdue by more than `MAX_WRITE_DELAY` when it is written may be missed until the next full scan.
+/// Each scan for messages to redeliver reaches back at least this many microseconds before the previous scan began. A
+/// row inserted more than `MAX_WRITE_DELAY` after its due time may be missed until a scan reads all due rows.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans that read all of a group's due deliveries in a partition, in microseconds. The
-/// interval between full scans grows with their duration, so that they take at most 5% of a backend's time.
+/// Minimum time between two scans that read all of a group's due deliveries in a partition, in microseconds. A backend
+/// spaces slow full scans of the deliveries further apart, so that they take at most 5% of its time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
-/// The earliest due time that this backend's next index scan for messages to redeliver reads. Most scans skip the
-/// oldest index entries of the table `delivery`, because deleted rows pile up there while a snapshot blocks VACUUM.
+/// The lower bound on `due_at` for this backend's next index scan for messages to redeliver. Most scans skip the oldest
+/// index entries of the table `delivery`, because deleted rows pile up there while a snapshot blocks VACUUM.
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
     from: i64,
@@ -240,7 +240,7 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
 struct AtWorkInPartition {
     pid: i64,
     messages: i64,
-    /// The next time to recount the leased messages, because a lease expires or an uncommitted pop may roll back.
+    /// The earliest time at which a lease expires, or at which to check whether an uncommitted pop has rolled back.
     next_end: i64,
 }
 
@@ -269,7 +269,7 @@ impl AtWork {
 }
 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
-/// Polling is necessary because a rollback wakes no consumers.
+/// Waiting consumers must poll for rollbacks, because a rollback does not wake them.
 const RECHECK: i64 = 1_000_000;
 
 thread_local! {
@@ -287,8 +287,8 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
-    // Scan the deliveries both without and with a snapshot. A scan without a snapshot may miss a delivery whose lease
-    // is being renewed, and a scan with a snapshot misses deliveries that are not committed yet.
+    // Scan the deliveries twice, because a scan without a snapshot may miss a delivery whose lease is being renewed,
+    // and a scan with a snapshot misses deliveries that are not committed yet.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -335,8 +335,8 @@ pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
         }
         for delivery in &found {
             if lock(tables, delivery, IfLocked::Wait) != Lock::Held {
-                // Another transaction may have replaced the delivery's row. Read and lock the partition's deliveries
-                // again from the first, because locking them out of order could deadlock.
+                // If another transaction has replaced or deleted a delivery's row, read and lock the partition's
+                // deliveries again from the first, because locking them out of order could deadlock.
                 break;
             }
             delete(tables, delivery);

@@ -15,10 +15,10 @@ use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// A new delivery hint is overdue by at most this many microseconds when other sessions can first see it.
+/// Maximum time, in microseconds, by which the insertion of a delivery hint may lag behind the hint's due time.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans of all of a group's hints, in microseconds. The interval between full scans grows
-/// with their duration, so that they take at most 5% of a backend's time.
+/// Minimum time between two scans of all of a group's hints, in microseconds. If scanning all hints is slow, a backend
+/// does so less often, to spend at most 5% of its time on it.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
@@ -60,7 +60,7 @@ impl HintScan {
     }
 }
 
-/// Duration above which an index scan counts as slow, so that later scans are shortened or skipped, in microseconds.
+/// A scan of delivery hints that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: i64 = 500;
 /// Approximate duration of an index lookup for one consumer group, in microseconds.
 const LOOKUP_TIME: i64 = 5;
@@ -69,9 +69,9 @@ const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
     static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
-    /// For each group whose index scans were slow, the time until which [`earliest_of_all`] looks only a second ahead.
+    /// For each group with slow hint scans, until when [`earliest_of_all`] reads only the hints due within a second.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
-    /// The time until which [`next_group`] skips its slow index scan, and whether its last scan was slow.
+    /// Until when [`next_group`] stops scanning delivery hints to save time, and whether its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
 }
 
@@ -102,8 +102,8 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // Other backends may skip a delivery hint that was inserted too long after its due time, so in that case insert
-        // another hint that is due now.
+        // If the new hint is already long overdue, insert another one that is due now, because the index scans of other
+        // backends start at a recent due time and may miss the first.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -283,8 +283,8 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
 
 /// Returns the due time of the consumer group's earliest delivery hint, or `None` if the group has no hints.
 ///
-/// After two consecutive slow index scans, this function temporarily looks only one second ([`SHORT_RANGE`]) ahead, and
-/// returns the end of that second if no hint is due by then.
+/// After two consecutive slow index scans, this function temporarily reads only the hints that are due within a second
+/// ([`SHORT_RANGE`]), and returns the current time plus one second if it finds none.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     let begun = clock::now();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {

@@ -1,6 +1,6 @@
 //! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text). To
 //! change a count, a transaction inserts a row with the difference, so that it need not wait for other transactions.
-//! Automatic maintenance and queries of the counts later merge the rows of each count into one.
+//! Automatic maintenance, or a query that reads the dead letter counts, later replaces each count's rows by their sum.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
@@ -13,7 +13,7 @@ use crate::tables::dead_letter_record::Record;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
-/// A query of the dead letter counts also merges their rows if that would save about this many rows or more.
+/// Approximate number of surplus rows in the table `dlq_tally` at which a query of the dead letter counts compacts it.
 const MAX_UNMERGED_ROWS: i64 = 5_000;
 
 /// The number of dead letters with the same queue, group, error and status.
@@ -82,7 +82,7 @@ pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
 }
 
 /// Compacts the dead letter counts if that would save many rows, or if the table `dlq_tally_filed` is large. The
-/// arguments `rows` and `groups` estimate how many rows the counts take before and after compaction. The table
+/// arguments `rows` and `groups` estimate the number of rows in `dlq_tally` before and after compaction. The table
 /// `dlq_tally_filed` counts new dead letters, and has no index, so that inserts are fast.
 fn merge_if_needed(rows: i64, groups: i64) {
     if transaction::may_clean_up() && (rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed()) {

@@ -1,5 +1,5 @@
-//! Speeds up finding the newest of many rows with the same index prefix, for example a partition's last messages. For
-//! each index prefix, a backend caches the newest row's sequence number or offset, and starts its next scan there.
+//! Speeds up finding the newest of many rows with the same index prefix, for example a partition's last messages. Each
+//! backend caches the newest row's sequence number or offset per index prefix, as a lower bound for later scans.
 //!
 //! An index scan from a cached sequence number reads few entries, because newer rows always have higher numbers.
 //! Without this cache, PostgreSQL would read all matching entries of an index page just to return the newest. If an

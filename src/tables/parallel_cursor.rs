@@ -76,8 +76,8 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     newest
 }
 
-/// Finds the version of a consumer group's cursor that has the sequence number `row`, and returns its TID and whether
-/// the transaction that wrote it is running, committed or rolled back.
+/// Returns the state (running, committed or rolled back) of the transaction that wrote version number `row` of a
+/// consumer group's cursor, and the TID of that version.
 pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
@@ -159,15 +159,15 @@ pub fn remove_orphans() -> i64 {
         + partition::delete_rows_without_partition("parallel_cursor")
 }
 
-/// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller has
-/// locked out the group's pops with [`lock_alone`].
+/// Moves a group's cursor, so that the group continues to read the partition after the offset `upto`. The caller must
+/// have blocked the group's pops with [`lock_alone`].
 pub fn replace_all(tables: &Tables, gid: i64, pid: i64, upto: i64) {
     let last = newest(tables, gid, pid).map_or(0, |newest| newest.received.row);
     remove(tables, gid, pid);
     write(tables, gid, pid, &Received { row: last + 1, upto, taken: Vec::new() }, &[]);
 }
 
-/// Deletes a group's cursor in the partition. The caller has locked out the group's pops with [`lock_alone`].
+/// Deletes a group's cursor in the partition. The caller must have blocked the group's pops with [`lock_alone`].
 pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     let table = tables.parallel_cursor().borrow();
     let mut found = Vec::new();
@@ -178,15 +178,15 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
         }
     }
     for tid in found {
-        // Lock this version of the group's cursor first, because automatic maintenance may be deleting it too.
+        // Lock each row of the group's cursor before deleting it, because maintenance may be deleting it too.
         if table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
             table.delete(tid);
         }
     }
 }
 
-/// Prevents other transactions from popping for this group from any parallel partition until this transaction ends.
-/// Waits for all other open transactions in which the group has popped from this partition.
+/// Blocks this group's pops in other transactions, in all parallel partitions, until this transaction ends. Waits for
+/// all other open transactions in which the group has popped from this partition.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
@@ -194,7 +194,7 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction has locked out the group's pops with [`lock_alone`] to change a read position.
+/// Returns whether another transaction is blocking the group's pops ([`lock_alone`]) to change the group's cursors.
 pub fn is_being_moved(gid: i64) -> bool {
     let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
     if is_free {

@@ -40,7 +40,7 @@ fn with_current<T>(tables: &Tables, f: impl FnOnce(&mut Cache) -> T) -> T {
     })
 }
 
-/// Caches a queue or partition, unless the cache was invalidated while the caller was reading the entry's row.
+/// Caches a queue or partition, unless the cache was invalidated while the caller was reading it from its table.
 fn store_if_current(tables: &Tables, generation: u64, store: impl FnOnce(&mut Cache)) {
     with_current(tables, |cache| {
         if cache.generation == generation {

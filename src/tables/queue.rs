@@ -31,8 +31,8 @@ struct CachedLookup {
     tenant: u128,
     name: String,
     read_at: i64,
-    /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. If another
-    /// invalidation has arrived since the queue was cached, the queue may have changed.
+    /// The count of cache invalidations ([`queue_generation`]) just before this backend read the queue. A cached queue
+    /// may be outdated if this backend has received a cache invalidation since reading it.
     generation: u64,
     /// The queue that was found, or `None` if it did not exist.
     queue: Option<Queue>,

@@ -14,7 +14,7 @@ pub struct Outcome {
     pub state: &'static str,
     pub error: Option<String>,
     /// Details of the replay for the audit log, such as the `messageId`, `partitionId` and `offset` of the message in
-    /// the target queue. A replay whose outcome is `gone`, `refused` or `failed` has no details.
+    /// the target queue. The field `detail` is `None` if the outcome is `gone`, `refused` or `failed`.
     pub detail: Option<Value>,
 }
 
@@ -38,7 +38,7 @@ pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
 
 /// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
-    // The redundant range condition on `i.n` keeps PostgreSQL from reading all of the plan's rows in `replay_item`.
+    // The redundant bounds on the item number `i.n` keep PostgreSQL from reading all items of the replay plan.
     let statement = "WITH outcome AS MATERIALIZED ( \
               SELECT * FROM jsonb_to_recordset($3) o (n int, state text, error text, detail jsonb)), \
               item AS ( \

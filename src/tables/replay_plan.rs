@@ -7,8 +7,7 @@ use pgrx::spi::SpiHeapTupleData;
 use queen_core::replay_plan::{Contents, Pace, Plan, State};
 use serde_json::Value;
 
-/// The SQL condition for replay plans that have not ended. The index `replay_plan_live_idx` contains only replay plans
-/// that have not ended.
+/// The SQL condition for replay plans that have not ended, which matches the partial index `replay_plan_live_idx`.
 const LIVE: &str =
     "p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done') AND ($1 IS NULL OR p.tenant = $1)";
 /// The SQL condition for replay plans whose next batch starts automatically, at the time in the column `next_at`.
@@ -23,8 +22,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         tenant: read_id(&row["tenant"])?.unwrap_or_default(),
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
-        // If this version of queen does not know a replay plan's state, which a newer version may have written, treat
-        // the plan as expired, so that it replays nothing.
+        // A newer version of queen may have written an unknown state, so treat such a replay plan as expired, which
+        // keeps it from replaying anything.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),
         planned_by: row["planned_by"].value()?.unwrap_or_default(),
         approved_by: row["approved_by"].value()?,

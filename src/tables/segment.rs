@@ -22,7 +22,7 @@ impl Stored {
         self.base + self.frames - 1
     }
 
-    /// Checks and parses the segment. If the segment is damaged, the error names the segment and the damage.
+    /// Parses the segment, or returns an error that says which segment is damaged and how.
     pub fn parse(&self) -> Result<Segment<'_>> {
         let segment = Segment::parse(&self.data).map_err(|e| self.damaged(&e.to_string(), e.kind()))?;
         if segment.len() as i64 != self.frames {
@@ -98,7 +98,7 @@ pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
     }
 }
 
-/// Returns whether this backend remembers a segment of the partition, committed or not, that begins after `offset`.
+/// Returns whether the partition's newest segment, as cached by this backend (committed or not), begins after `offset`.
 pub fn has_seen_after(pid: i64, offset: i64) -> bool {
     LAST_BASE.with(|cache| cache.get(pid)).is_some_and(|base| base > offset)
 }
@@ -198,8 +198,7 @@ pub fn walk_heads(
     Ok(())
 }
 
-/// Calls `visit` like [`walk_heads`], but only if a segment begins at the offset `start`. Returns `false` if no segment
-/// begins at `start`.
+/// Calls `visit` with consecutive segments from the offset `start` on, or returns `false` if no segment begins there.
 fn walk_from(
     tables: &Tables,
     pid: i64,
@@ -336,7 +335,7 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the partition's previous row in the table `trimmed`, because a concurrent reader may miss the new row.
+    // Keep the previous record of the highest deleted offset, because a concurrent reader may miss the new record.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

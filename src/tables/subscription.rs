@@ -48,8 +48,8 @@ pub struct Subscription {
     /// let queen choose the partition need delivery hints, which tell pops where to find messages.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group gets only the newest message of each partition. A group's conflation setting cannot change
-    /// after its first pop that names no partition.
+    /// Whether the group gets only the newest message of each partition. Conflation cannot be turned on or off once the
+    /// group has popped without naming a partition.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -168,8 +168,8 @@ pub struct NewSubscription {
 
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
 ///
-/// A group that skips existing messages (`Start::New`) gets its start time only after its row is inserted, so that
-/// every push after that time sees the group and notifies it.
+/// With `Start::New`, the time from which the group receives messages is read from the clock after the group's row is
+/// inserted, so that every push after that time sees the group and notifies it.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -209,8 +209,8 @@ impl OtherColumns {
     }
 }
 
-/// Reads the row of a group, and locks it until the transaction ends. The group's row needs a lock of its own, because
-/// queen pauses a group with too many dead letters without taking the advisory lock of [`lock_group`].
+/// Reads the row of a group, and locks it until the transaction ends. Writers of a group's row cannot rely on the
+/// advisory lock ([`lock_group`]) alone, because queen does not take it to pause a group for too many dead letters.
 fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();
@@ -317,8 +317,8 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     ])
 }
 
-/// Deletes the rows of `table` that belong to consumer groups that do not exist. A push also writes rows such as
-/// delivery hints for groups that are being created or dropped, so these rows can outlive their group.
+/// Deletes the rows of `table` that belong to consumer groups that do not exist. Delivery hints, for example, can
+/// outlive their group, because pushes also write them for groups that are being created or dropped.
 pub(super) fn delete_rows_without_group(table: &str) -> i64 {
     spi::as_owner(|client| {
         let mut n = 0;
@@ -330,7 +330,7 @@ pub(super) fn delete_rows_without_group(table: &str) -> i64 {
             gids.extend(row["gid"].value::<i64>()?);
         }
         for gid in gids {
-            // Keep the `Tables` value inside the SPI connection, because disconnecting frees the memory of index scans.
+            // Drop `Tables` before the SPI connection closes, because closing frees the memory of its index scans.
             if !is_known(&Tables::default(), gid) {
                 n += client.update(&format!("DELETE FROM queen.{table} WHERE gid = $1"), None, &[gid.into()])?.len();
             }

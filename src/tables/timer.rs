@@ -22,7 +22,7 @@ pub struct Timer {
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
-    /// The API through which the message was scheduled. A missing queue is created with that API's default options.
+    /// The API (SQL or Queen MQ) that scheduled the message, whose default options apply if the queue must be created.
     pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
@@ -128,10 +128,9 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id. A message id encodes the original delivery time, so this function
-/// searches only the timers that are due between that time and `postponed_by` microseconds later. Returns `false` if no
-/// message was deleted. If a running transaction has changed or deleted the scheduled message, waits until that
-/// transaction ends.
+/// Deletes the scheduled message with this id. Searches only the timers that are due at most `postponed_by`
+/// microseconds after the original delivery time, which the message id encodes. Returns `false` if no message was
+/// deleted. If a running transaction has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
     let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
     let statement =
@@ -169,7 +168,7 @@ pub struct Demand {
 /// Returns when the next scheduled messages are due, for each tenant or only for the given tenant. Ignores scheduled
 /// messages that were due before the time `from`.
 pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
-    // This recursive query skips through the index from tenant to tenant, instead of reading all timers.
+    // This recursive query finds each tenant with one index lookup (a skip scan), instead of reading all timers.
     const STATEMENT: &str = "WITH RECURSIVE s (tenant) AS ( \
             (SELECT t.tenant FROM queen.timer t WHERE ($1 IS NULL OR t.tenant = $1) AND t.due_at >= $2 \
               ORDER BY t.tenant, t.due_at LIMIT 1) \

@@ -40,8 +40,8 @@ fn delete_where(tables: &Tables, keys: &[Key<'_>], matches: impl Fn(&Row<'_>) ->
             }
         }
     }
-    // Skip locked rows, because two transactions may delete the row of an old transaction id at once: one that applies
-    // retention, and one that pushes a new message with the same id.
+    // Skip locked rows, because retention and a push that reuses an old transaction id may both try to delete that id's
+    // row at the same time.
     found.retain(|&tid| table.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held);
     found.into_iter().for_each(|tid| table.delete(tid));
 }
