@@ -1,4 +1,4 @@
-//! Calls PostgreSQL regularly to deliver scheduled messages and to run replay plans, retention and other cleanup.
+//! Calls PostgreSQL regularly to deliver scheduled messages, replay dead letters, and run retention and other cleanup.
 //!
 //! PostgreSQL coordinates the background work, so several sidecars and background workers can run it at the same time.
 //! Background work has its own database connection, because the pool is for short calls.
@@ -16,13 +16,13 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 const RECORD_COUNTS: Statement = "SELECT queen.record_counts($1)::text";
 const RUN_MAINTENANCE: &str = "CALL queen.run_maintenance(1000)";
 
-/// Maximum time between two checks for due replay plans and scheduled messages.
+/// Maximum time between two checks for dead-letter replays and scheduled messages that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time between two cleanups (`queen.run_maintenance`), even if the last one has asked for a longer pause.
+/// Maximum time between two calls of `queen.run_maintenance`, even if its result (`nextMs`) suggests a longer pause.
 const MAX_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Counts the waiting pops of each queue once a minute.
+/// Records in the metrics, once a minute, how many pops are waiting for messages in each queue.
 pub async fn count_waiting_pops(app: Shared) {
     loop {
         tokio::time::sleep(Duration::from_secs(60)).await;
@@ -73,12 +73,12 @@ pub async fn run(app: Shared) {
     }
 }
 
-/// Runs the background work that is due: replay plans, cleanup and scheduled messages. Returns the time until the next
-/// scheduled message is due.
+/// Runs the background work that is due: dead-letter replays, cleanup and scheduled messages. Returns the time until
+/// the next scheduled message is due.
 ///
-/// Each SQL procedure runs for about a second at most, so that it does not delay the sidecar's shutdown.
-/// `queen.run_replays`, `queen.run_maintenance` and `queen.run_timers` commit after each step, so they cannot be called
-/// inside a transaction.
+/// Each kind of background work runs for about a second at most, so that it does not delay the sidecar's shutdown. The
+/// procedures `queen.run_replays`, `queen.run_maintenance` and `queen.run_timers` execute `COMMIT` themselves, so they
+/// cannot be called inside a transaction.
 async fn run_due(
     app: &Shared,
     client: &mut Option<Client>,
@@ -89,7 +89,7 @@ async fn run_due(
         Some(client) => client,
         None => client.insert(app.database.target.connect().await?),
     };
-    // Replay no dead letters while an administrator has paused pushes: unlike pushes, replays cannot wait in a file.
+    // While an administrator has paused pushes, replay no dead letters: the sidecar can buffer only pushes on disk.
     if !app.maintenance.pushes_paused() {
         client.simple_query(&format!("CALL queen.run_replays(1000, {all_tenants})")).await?;
         if *next_maintenance <= Instant::now() {

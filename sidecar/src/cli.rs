@@ -22,7 +22,7 @@ enum Cli {
     Dlq(Box<Dlq>),
 }
 
-/// Reads the secrets and the command line, and runs the command.
+/// Loads secret settings from their files, parses the command line, and runs the chosen subcommand.
 pub fn run() -> Outcome {
     secrets::read_files().map_err(Failure::failed)?;
     match Cli::parse() {

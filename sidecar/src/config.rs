@@ -1,5 +1,5 @@
-//! The settings of `queen serve`. Each setting is a flag and an environment variable. For compatibility, settings that
-//! the broker Queen MQ also has keep its names.
+//! The settings of `queen serve`. Each setting is a flag and an environment variable. For compatibility, a setting that
+//! also exists in the broker Queen MQ has the same name as there.
 
 use crate::auth::AuthConfig;
 use clap::ArgAction::Set;
@@ -16,7 +16,7 @@ pub enum LogFormat {
     Text,
 }
 
-/// The allowed sizes of a memory budget: 16 MiB to 1 TiB.
+/// The allowed values of the memory limits for request bodies and for responses: 16 MiB to 1 TiB.
 const MEMORY_BUDGETS: RangeInclusive<u64> = 16 << 20..=1 << 40;
 
 // This type does not implement `Debug`, so that secrets cannot be logged.

@@ -11,8 +11,8 @@ use std::fmt::Display;
 const NO_MEMORY: &str = "no_room";
 const NO_MEMORY_RETRY_SECONDS: u16 = 1;
 
-/// SQLSTATEs of errors caused by the client: invalid values and unsupported calls. A sharded database raises `0A000`
-/// (not supported) if one call involves several shards.
+/// SQLSTATEs of errors caused by the client: invalid values and unsupported calls. If queues are sharded, queen raises
+/// `0A000` (not supported) for a function call that involves several shards.
 const CLIENT_ERRORS: [&str; 10] =
     ["0A000", "22003", "22007", "22008", "22015", "22021", "22023", "22P02", "22P05", "42601"];
 
@@ -42,7 +42,7 @@ impl Problem {
         Problem { body, ..self }
     }
 
-    /// Adds the error's code to the body, so that programs can recognise the error.
+    /// Adds a machine-readable error code, such as `too_large`, to the JSON body of the response.
     #[must_use]
     pub fn with_code(mut self, code: &'static str) -> Problem {
         self.body["code"] = Value::from(code);
@@ -70,11 +70,11 @@ impl IntoResponse for Problem {
 /// The reason why a call to PostgreSQL has returned no result.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// No connection to PostgreSQL was available, so nothing was changed. The error text is just `pool`, for
-    /// compatibility with the broker Queen MQ.
+    /// No connection to PostgreSQL was available, so nothing was changed. The error text is the single word "pool", for
+    /// compatibility with clients of another broker, Queen MQ.
     #[error("pool")]
     NoConnection,
-    /// The sidecar's memory budget is used up, so the request has changed nothing.
+    /// The sidecar has refused the request for lack of memory, before changing anything.
     #[error("too many large requests or responses are in progress; nothing was changed, retry in a moment")]
     NoMemory,
     /// A query result exceeds the size limit for responses.
@@ -105,7 +105,7 @@ impl CallError {
             return StatusCode::BAD_REQUEST;
         }
         match self.kind() {
-            // Respond with 500 if the sidecar's login lacks a grant, because the client cannot solve this problem.
+            // Respond with 500 if the sidecar's PostgreSQL role lacks a privilege, because the client cannot fix that.
             Some(ErrorKind::PermissionDenied) | None => StatusCode::INTERNAL_SERVER_ERROR,
             Some(kind) => StatusCode::from_u16(kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
         }

@@ -10,7 +10,7 @@ pub fn push_string(json: &mut String, text: &str) {
     json.push_str(&string(text));
 }
 
-/// Returns a JSON array of values that are already JSON texts.
+/// Joins already serialized JSON values into a JSON array.
 pub fn array<'a>(values: impl Iterator<Item = &'a str>) -> String {
     let mut array = String::from("[");
     for value in values {
@@ -23,7 +23,7 @@ pub fn array<'a>(values: impl Iterator<Item = &'a str>) -> String {
     array
 }
 
-/// Returns the elements of the list `key` in a JSON object, or an empty list if there is no such key.
+/// Returns the array stored under `key` in a JSON object, or an empty slice if there is no such key.
 pub fn rows<'a>(value: &'a Value, key: &str) -> &'a [Value] {
     value[key].as_array().map_or(&[], Vec::as_slice)
 }

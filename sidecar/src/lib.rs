@@ -1,5 +1,5 @@
 //! The sidecar: queen's HTTP server, whose API is compatible with the message broker Queen MQ 1.6. This crate also
-//! contains the commands `queen dlq`.
+//! contains `queen dlq`, the command-line tool for dead letters.
 //!
 //! The code of an HTTP route parses the request, usually calls one SQL function, and writes the response. SQL functions
 //! in PostgreSQL decide what happens to messages, for example which messages a pop returns. The sidecar adds

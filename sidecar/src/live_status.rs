@@ -1,6 +1,6 @@
-//! The data that all pages of the console show: current problems, and the progress and rates of all consumer groups.
+//! Provides the status that the web console shows: current problems, and each consumer group's progress and throughput.
 //!
-//! All open consoles of a tenant share one result of `queen.status`, so more consoles cause no more queries. The
+//! All browsers that show a tenant's console share one result of the SQL function `queen.status`, to save queries. The
 //! sidecar saves each consumer group's progress once a minute, to compute its throughput and the trend of its lag.
 
 use crate::error::CallError;
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const QUERY_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time that a client waits for `queen.status` before it gets the cached result instead.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// Message rates are averaged over at least this period, once there is enough history.
+/// Minimum period over which message rates are averaged, once the sidecar has recorded message counts for that long.
 const RATE_PERIOD: Duration = Duration::from_secs(10);
 const KEPT_INTERVAL: Duration = Duration::from_secs(60);
 const HISTORY_LENGTH: Duration = Duration::from_secs(600);
@@ -49,10 +49,10 @@ struct View {
 pub struct Status {
     pub at: Value,
     pub totals: Value,
-    /// The problems that `queen.status` reports. A lagging consumer group is left out if it is catching up.
+    /// The problems that `queen.status` reports, except for the lag of consumer groups that are catching up.
     pub attention: Vec<Value>,
     pub groups: Vec<Value>,
-    /// Number of consumer groups omitted from `groups` to limit its size.
+    /// Number of consumer groups omitted from the list `groups` to keep the status response small.
     pub more: usize,
 }
 
@@ -73,8 +73,8 @@ struct History {
 
 struct Past {
     at: Instant,
-    /// How many messages had been pushed and processed at the time `at`, for each consumer group and in total. The
-    /// map's key is a hash of the queue and group names, to save memory.
+    /// How many messages had been pushed and processed when this snapshot was taken, for each consumer group and in
+    /// total. A group's counts are keyed by a hash of its queue's name and its own name, to save memory.
     counts: HashMap<u64, Counts>,
 }
 
@@ -100,7 +100,7 @@ impl LiveStatus {
         Ok(Now { status: status.clone(), failure: view.failure.clone(), next_in: pause.max(sample.time_left()) })
     }
 
-    /// Returns a tenant's cached status. Evicts tenants whose status has not been requested for ten minutes.
+    /// Returns a tenant's cached status. Evicts every cached status that no client has requested for ten minutes.
     fn view(&self, tenant: Tenant) -> SharedView {
         let mut tenants = self.tenants.lock();
         tenants.retain(|_, (looked, _)| looked.elapsed() < HISTORY_LENGTH);
@@ -122,7 +122,7 @@ impl View {
                     failure["text"] = error.to_string().into();
                     return Ok(());
                 }
-                // The status query keeps running in the background, so a later request gets its result.
+                // `queen.status` keeps running after this request stops waiting, so a later request gets the result.
                 Err(_) => return Ok(()),
             },
         };
@@ -181,8 +181,8 @@ impl History {
         self.hasher.hash_one((row["queue"].as_str(), row["group"].as_str()))
     }
 
-    /// Returns how many messages were recently pushed and processed per second. A rate is `None` if it would be
-    /// negative, for example because a consumer group was moved back to older messages.
+    /// Returns how many messages were recently pushed and processed per second. A message rate is `None` if it would be
+    /// negative, for example because a consumer group was rewound to older messages.
     fn rates(&self, row: &Value) -> [Option<f64>; 2] {
         let is_old_enough = |past: &&Past| past.at.elapsed() >= RATE_PERIOD;
         let Some(past) = self.results.iter().rev().find(is_old_enough).or(self.results.front()) else {
@@ -194,7 +194,7 @@ impl History {
             .map(|difference| (difference >= 0).then(|| tenths(difference as f64 / past.at.elapsed().as_secs_f64())))
     }
 
-    /// Returns how many seconds a group was behind about ten minutes ago.
+    /// Returns the lag, in seconds, that a consumer group had about ten minutes ago.
     fn behind_before(&self, row: &Value) -> Option<f64> {
         let past = self.results.front().filter(|past| past.at.elapsed() >= HISTORY_LENGTH - KEPT_INTERVAL)?;
         past.counts.get(&self.key(row)).map(|counts| counts.behind.into())

@@ -3,8 +3,8 @@
 //!
 //! - Request bodies and responses up to [`SMALL`] bytes do not count towards the memory limits.
 //! - Bodies above [`MEDIUM`] bytes may together use three quarters of a memory budget, leaving room for smaller ones.
-//! - One huge request or response at a time may exceed its memory budget, if all other bodies in the budget have at
-//!   most [`MEDIUM`] bytes. Even the smallest memory budget therefore admits the largest request.
+//! - An HTTP body larger than its whole memory budget is accepted if no other body above [`MEDIUM`] bytes is using that
+//!   budget, so that even the smallest budget admits the largest request.
 //! - A request never waits for memory while it has reserved some, so requests cannot deadlock.
 
 use crate::error::CallError;
@@ -118,7 +118,7 @@ impl MemoryPermit {
         (bytes > SMALL).then_some(self)
     }
 
-    /// Wraps `item` in a `Bytes` that holds this memory reservation until dropped.
+    /// Wraps the buffer `item` in a `Bytes`, and keeps the memory reserved until that `Bytes` is dropped.
     pub fn hold(self: Arc<Self>, item: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         struct Held<T>(T, #[allow(dead_code)] Arc<MemoryPermit>);
         impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {

@@ -1,4 +1,4 @@
-//! Lets clients share the result of a query, so that many consoles that refresh the same list cost as much as one.
+//! Lets clients share the result of a query, so that PostgreSQL runs it once for many open web consoles.
 //!
 //! A request can get a cached query result only if it sends `Cache-Control: max-age=SECONDS`. Results with and without
 //! redacted payloads are cached separately, so a client never gets a result that it may not see.
@@ -30,7 +30,7 @@ struct RecentResult {
 }
 
 impl RecentResults {
-    /// Returns the result of the same query if it began at most `max_age` ago, and otherwise runs `query`.
+    /// Runs `query`, or reuses the result of an identical query that began at most `max_age` ago.
     pub async fn get(
         &self,
         (tenant, statement, params): (Tenant, Statement, &[Param<'_>]),

@@ -1,8 +1,8 @@
 //! Caches the results of statistics queries for all clients.
 //!
 //! Dashboards and Prometheus request new figures every few seconds, but a query that reads many partitions can take
-//! seconds. A slow query's result stays cached [`REUSE_FACTOR`] times as long as the query took. Each slow, cached
-//! query uses at most a tenth of a CPU core in PostgreSQL, however many clients ask.
+//! seconds. A slow query's result stays cached [`REUSE_FACTOR`] times as long as the query took. Caching thus limits
+//! each slow query to a tenth of a CPU core in PostgreSQL, however many clients ask.
 
 use crate::database::{Call, CallKind, Database, Param, Statement};
 use crate::error::CallError;
@@ -24,19 +24,19 @@ pub const DLQ_METRICS: Statement = include_str!("../sql/dlq_metrics.sql");
 pub const LAST_WRITTEN: Statement = include_str!("../sql/last_written.sql");
 /// Returns the problems that need an operator's attention, and how far each consumer group is behind.
 pub const STATUS: Statement = "SELECT queen.status(NULL)::text";
-/// Returns the chart data of the queue `$1` and the group `$2` for the last `$3` seconds. A NULL queue means all
-/// queues, and a NULL group means the consumer group that is furthest behind.
+/// Returns the throughput and backlog of the queue `$1` and the consumer group `$2` for the last `$3` seconds. A NULL
+/// queue means all queues, and a NULL group means the consumer group that is furthest behind.
 pub const RECENT_HISTORY: Statement =
     "SELECT queen.history($1, $2, clock_timestamp() - $3::text::int * interval '1 second')::text";
-/// Maximum number of partitions listed by `last_written.sql` and `lagging.sql`. `last_written.sql` hard-codes
-/// `MAX_PARTITIONS`, and `lagging.sql` hard-codes `MAX_PARTITIONS + 1`.
+/// Maximum number of partitions listed by `last_written.sql` and `lagging.sql`. If you change `MAX_PARTITIONS`, also
+/// change its hard-coded value in `last_written.sql`, and the value plus 1 in `lagging.sql`.
 pub const MAX_PARTITIONS: usize = 1000;
 
-/// Timeout of statistics queries, which may run long because each cached result serves all clients.
+/// Timeout of statistics queries, which is generous because all clients share one run of a query.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(600);
 const FAST_QUERY: Duration = Duration::from_millis(20);
 const REUSE_FACTOR: u32 = 10;
-/// Minimum time to cache the data of the history charts, which changes only once a minute.
+/// Minimum time to cache the history of throughput and backlog, which changes only once a minute.
 const HISTORY_REUSE_TIME: Duration = Duration::from_secs(20);
 /// Maximum age of a cached query result, as a multiple of its refresh interval. Clients may get a stale query result
 /// while it is being refreshed.
@@ -54,7 +54,7 @@ type Key = (Statement, Tenant, Vec<Option<String>>);
 #[derive(Default)]
 struct Newest {
     sample: Mutex<Option<Arc<Sample>>>,
-    /// Locked while the query runs, so that the same query never runs twice at the same time.
+    /// A lock held while this cache entry's query runs, so that the same query never runs twice at the same time.
     running: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -92,7 +92,7 @@ impl Samples {
         Samples { database, newest: Arc::default() }
     }
 
-    /// Returns the result of a query, from the cache if possible. Returns null if the query finds nothing.
+    /// Returns the result of a query, from the cache if possible. Returns JSON `null` if the query finds nothing.
     pub async fn get(
         &self,
         tenant: Tenant,

@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum time between a new connection and its first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the sidecar closes idle client connections while a new client waits for a free slot.
+/// How often the sidecar closes idle client connections while the connection limit keeps a new client waiting.
 const CLOSE_IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of open files that the sidecar needs in addition to client connections and pooled database connections.
 const OTHER_OPEN_FILES: usize = 64;
@@ -149,7 +149,7 @@ async fn handle_connection(stream: TcpStream, router: Router, client_timeout: Du
     }
 }
 
-/// Makes the kernel close a connection if the client does not react any more.
+/// Makes the kernel close a connection if the client stops acknowledging TCP packets.
 fn set_timeouts(stream: &TcpStream, timeout: Duration) {
     _ = stream.set_nodelay(true);
     let socket = SockRef::from(stream);

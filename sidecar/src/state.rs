@@ -41,8 +41,8 @@ impl App {
         let metrics = Arc::new(Metrics::default());
         let connections = usize::from(config.pool_size);
         let (pushes, acks) = (usize::from(config.pushes_in_flight), usize::from(config.acks_in_flight));
-        // While their database calls take over 250 ms, pushes and acks may each exceed their limit of concurrent calls
-        // by up to a quarter of the connection pool.
+        // Pushes and acks each have a limit of concurrent database calls, which they may exceed by up to a quarter of
+        // the connection pool's size while their calls take over 250 ms.
         let slow_calls = connections / 4;
         // Leave one database connection for requests other than pushes, acks and pops.
         let pops = connections.saturating_sub(pushes + acks + 1);

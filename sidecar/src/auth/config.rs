@@ -1,4 +1,4 @@
-//! The settings for authentication. For compatibility, they are named like those of the broker Queen MQ.
+//! The settings for authentication, which have the same names as in the broker Queen MQ, for compatibility.
 
 use super::roles::Role;
 use clap::{ArgAction, Args, ValueEnum, builder::BoolishValueParser, value_parser};

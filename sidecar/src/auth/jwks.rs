@@ -19,7 +19,7 @@ const UNKNOWN_KEY_FETCH_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_KEY_SET_BYTES: u64 = 1 << 20;
 
-/// The signature algorithms allowed for the issuer's public keys. HMAC is not allowed, because its keys are secret.
+/// The signature algorithms allowed for the issuer's public keys, which exclude HMAC because its keys are secret.
 const ALGORITHMS: [Algorithm; 4] = [Algorithm::RS256, Algorithm::RS384, Algorithm::RS512, Algorithm::EdDSA];
 
 pub struct PublishedKeys {
@@ -75,8 +75,8 @@ impl PublishedKeys {
         Ok(PublishedKeys { current, searches })
     }
 
-    /// Returns the issuer's key with this id or, if `id` is `None`, the only key for the algorithm. If the token's key
-    /// is unknown, fetches the issuer's keys again.
+    /// Returns the issuer's key with this id or, if `id` is `None`, its only key for `algorithm`. If the cached keys do
+    /// not include the requested one, fetches the issuer's keys again.
     pub async fn find(&self, algorithm: Algorithm, id: Option<&str>) -> Result<DecodingKey, Refusal> {
         let found = find(&self.current.borrow(), algorithm, id);
         if !is_missing(&found) {
@@ -138,7 +138,7 @@ fn find(keys: &KeySet, algorithm: Algorithm, id: Option<&str>) -> Result<Decodin
     }
 }
 
-/// Returns whether a token's key was not found, so that fetching the issuer's keys again could help.
+/// Returns whether the key that verifies a token is unknown, in which case fetching the issuer's keys again may help.
 fn is_missing(found: &Result<DecodingKey, Refusal>) -> bool {
     matches!(found, Err(Refusal::UnknownKey | Refusal::NoKeys))
 }

@@ -9,7 +9,7 @@ use jsonwebtoken::Algorithm::{self, EdDSA, HS256, HS384, HS512, RS256, RS384, RS
 use jsonwebtoken::{AlgorithmFamily, DecodingKey};
 use std::time::Duration;
 
-/// Minimum length of an HMAC secret in bytes (RFC 7518, 3.2), because attackers can guess shorter secrets.
+/// The sidecar warns if the HMAC secret has fewer bytes than this, because attackers could guess it (RFC 7518, 3.2).
 const MIN_SECRET_BYTES: usize = 32;
 
 pub struct Keys {
@@ -69,7 +69,7 @@ fn accepted(setting: AcceptedAlgorithms) -> Vec<Algorithm> {
         AcceptedAlgorithms::Hs256 => vec![HS256],
         AcceptedAlgorithms::Hs384 => vec![HS384],
         AcceptedAlgorithms::Hs512 => vec![HS512],
-        // The setting RS256 also accepts RS384 and RS512, for compatibility with the broker Queen MQ.
+        // `JWT_ALGORITHM=RS256` also accepts RS384 and RS512, for compatibility with the broker Queen MQ.
         AcceptedAlgorithms::Rs256 => vec![RS256, RS384, RS512],
         AcceptedAlgorithms::Rs384 => vec![RS384],
         AcceptedAlgorithms::Rs512 => vec![RS512],

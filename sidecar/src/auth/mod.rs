@@ -26,18 +26,18 @@ pub struct Identity {
     pub subject: Option<String>,
     /// Whether the client has read-write access, which lets it see encrypted payloads of dead letters.
     pub may_change: bool,
-    /// Whether the client is an admin, and so may configure a queue's retention and whether its replays need approval.
+    /// Whether the client is an admin, who may set a queue's retention and whether dead-letter replays need approval.
     pub may_govern: bool,
 }
 
 pub struct Auth {
-    /// Checks tokens, or is `None` if authentication is off.
+    /// The token verifier, or `None` if authentication is off.
     tokens: Option<Tokens>,
     config: AuthConfig,
 }
 
 impl Auth {
-    /// Starts a task that fetches the issuer's public keys, if a URL is configured.
+    /// Starts a task that fetches the token issuer's public keys, if tokens are verified with `JWT_JWKS_URL`.
     pub fn new(config: &AuthConfig) -> Result<Auth, String> {
         if config.jwt_enabled && config.role_names().iter().any(|(_, name)| name.is_empty()) {
             return Err("JWT_ROLE_ADMIN, _READ_WRITE, _READ_ONLY and _WRITE_ONLY must not be empty".to_owned());

@@ -48,10 +48,10 @@ const PUBLIC: [&str; 9] = [
     "/auth/logout",
 ];
 
-/// Path prefixes of the console's static files. The console's files contain no user data, so they need no token.
+/// Path prefixes of the web console's static files, which need no token because they contain no user data.
 const PUBLIC_BEGINNINGS: [&str; 3] = ["/console/", "/assets/", "/favicon"];
 
-/// Every method needs [`Level::Admin`] for the paths in this list, and for all paths below them.
+/// Every HTTP method needs [`Level::Admin`] for the paths in this list, and for all paths below them.
 const ADMIN: [&str; 3] = ["/api/v1/system", "/internal", "/api/v1/stats/refresh"];
 
 /// The method `DELETE` needs [`Level::Admin`] for the paths in this list, and for all paths below them.

@@ -53,7 +53,7 @@ impl Tokens {
         })
     }
 
-    /// Checks the token of a request. `now` is in seconds since 1970.
+    /// Checks that the token of a request is valid at the time `now`, given in seconds since 1970.
     pub async fn check(&self, headers: &HeaderMap, now: f64) -> Result<Claims, Refusal> {
         let token = bearer_token(headers)?;
         let (message, signature) = token.rsplit_once('.').ok_or(Refusal::BadHeader)?;
@@ -92,7 +92,7 @@ impl Tokens {
         }
         let subject = match claims.get("sub") {
             None | Some(Value::Null) => None,
-            // Refuse a subject with a zero byte, because PostgreSQL cannot store it.
+            // Refuse a `sub` claim with a zero byte, because PostgreSQL cannot store it.
             Some(Value::String(subject)) if !subject.contains('\0') => Some(subject.clone()),
             Some(_) => return Err(Refusal::BadClaims),
         };

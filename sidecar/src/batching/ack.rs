@@ -21,8 +21,7 @@ impl Kind for Ack {
 }
 
 impl Ack {
-    /// Creates a request from a JSON array of acknowledgments. `items` are the acknowledgments that were read from
-    /// `json`.
+    /// Creates a request from a client's acknowledgments, given both as a JSON array (`json`) and parsed (`items`).
     pub fn request(tenant: Tenant, group: &str, json: &str, items: &[AckItem]) -> Request {
         let partition = |item: &AckItem| item.partition_id.as_deref().map(str::to_ascii_lowercase);
         let conflict_keys = conflict_keys(items.iter().map(|item| (tenant, group, partition(item))));

@@ -4,9 +4,9 @@
 //! If no call to PostgreSQL is running, a request is sent immediately. Requests that arrive during a database call are
 //! sent together in the next one, without a fixed delay.
 //!
-//! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A locked partition
-//!   does not block later requests for other partitions. A request's `conflict_keys` are the hashes of its partitions.
-//! - Unless the database is sharded, a second concurrent call to it starts only if the first has run longer than
+//! - Requests for the same partition go to PostgreSQL in order, and never in two concurrent calls. A request that waits
+//!   for a partition's lock in PostgreSQL does not block later requests for other partitions.
+//! - Unless the database is sharded, a second batch is sent concurrently only if the first has run longer than
 //!   [`SLOW_CALL`], or if at least [`MIN_ITEMS_OF_SECOND_CALL`] messages or acks are waiting.
 //! - With a sharded database, each batch goes to a single shard, because one shard could commit while another fails.
 //! - If PostgreSQL refuses a batch of requests, each request is retried alone, so that only the invalid one fails. A
@@ -58,7 +58,7 @@ pub struct Request {
     /// Hashes that identify the partitions to which the request pushes, or whose messages it acknowledges. Requests for
     /// the same partition never run in concurrent database calls.
     conflict_keys: Vec<u64>,
-    /// If the database is sharded, requests with the same `shard_key` go to the same shard. The shard key is `None` if
+    /// If the database is sharded, requests with the same `shard_key` go to the same shard. `shard_key` is `None` if
     /// the request may involve several shards.
     shard_key: Option<u64>,
     items: usize,
@@ -85,7 +85,7 @@ pub struct Batcher<K: Kind> {
 
 impl<K: Kind> Batcher<K> {
     /// Starts a task that sends batches of requests to PostgreSQL, in at most `max_calls` concurrent calls. Up to
-    /// `max_slow_calls` calls that have run longer than [`SLOW_CALL`] do not count towards `max_calls`.
+    /// `max_slow_calls` database calls that have run longer than [`SLOW_CALL`] are exempt from the limit `max_calls`.
     pub fn new(database: Database, metrics: Arc<Metrics>, max_calls: usize, max_slow_calls: usize) -> Batcher<K> {
         let (requests, receiver) = mpsc::unbounded_channel();
         let dispatcher = Dispatcher::<K> {
@@ -141,7 +141,7 @@ impl<K: Kind> Dispatcher<K> {
                 Some(ended) = self.tasks.join_next_with_id() => self.remove(ended),
                 () = tokio::time::sleep_until(next_slow.unwrap_or(now)), if next_slow.is_some() => {}
             }
-            // Handle all finished database calls and new requests before starting another call.
+            // Collect all finished database calls and new requests first, to make the next batch as full as possible.
             while let Some(ended) = self.tasks.try_join_next_with_id() {
                 self.remove(ended);
             }
@@ -175,8 +175,8 @@ impl<K: Kind> Dispatcher<K> {
         }
         let mut batch: Vec<WaitingRequest<K>> = Vec::new();
         let (mut items, mut bytes, mut position) = (0, 0, 0);
-        // If a request has to wait for a later batch, its partitions are added to `blocked`, so that newer requests for
-        // these partitions cannot overtake it.
+        // If a request has to wait for a later batch, its partitions go into the set `blocked`, so that newer requests
+        // for these partitions cannot overtake it.
         let mut blocked: HashSet<u64> = HashSet::new();
         while let Some(WaitingRequest { request, reply }) = self.waiting.get(position) {
             if reply.is_closed() {
@@ -257,10 +257,10 @@ fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option
     values.all(|value| value == first).then(|| hash(first))
 }
 
-/// Returns the hashes of a request's partitions, without duplicates.
+/// Returns one hash for each distinct partition to which a request pushes, or whose messages it acknowledges.
 fn conflict_keys(partitions: impl Iterator<Item = impl Hash>) -> Vec<u64> {
     let mut keys: Vec<u64> = partitions.map(hash).collect();
-    // Remove duplicates by sorting, which is fast even for a request with 100,000 partitions.
+    // Remove duplicate hashes by sorting, which is fast even for a request with 100,000 partitions.
     keys.sort_unstable();
     keys.dedup();
     keys

@@ -14,7 +14,7 @@ pub struct Push;
 #[derive(Deserialize, Clone, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Pushed {
-    /// Id of the stored message or, for a duplicate, of the original message.
+    /// Id of the pushed message or, if the push was a duplicate, of the message that was stored first.
     pub message_id: String,
     pub offset: i64,
     #[serde(default)]

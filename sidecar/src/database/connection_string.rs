@@ -6,9 +6,9 @@ use std::error::Error;
 use std::path::PathBuf;
 use tokio_postgres::config::{Config, Host, SslMode};
 
-/// Reads a connection string that is a URL or `key=value` pairs. Also supports the options `sslrootcert`, `verify-ca`
-/// and `verify-full`, which the database driver does not know. The error for an invalid connection string contains
-/// neither user nor password.
+/// Reads a connection string that is a URL or `key=value` pairs. Also supports `sslrootcert` and the `sslmode` values
+/// `verify-ca` and `verify-full`, which `tokio_postgres` does not know. The error for an invalid connection string
+/// contains neither user nor password.
 pub fn read(url: &str) -> Result<(Config, Trust), String> {
     let mut url = url.to_owned();
     let mode = take_option(&mut url, "sslmode");

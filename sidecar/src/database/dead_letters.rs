@@ -2,12 +2,12 @@
 
 use crate::database::Statement;
 
-/// Lists dead letters. The parameters are the filters of `queen.dlq_list`, the page cursor, the page size, whether to
-/// redact payloads, and the maximum payload length. Returns a JSON object with the keys `total`, `records` and `next`.
+/// Returns a page of dead letters as JSON with the keys `total`, `records` and `next`. The statement takes the filters
+/// of `queen.dlq_list`, the pagination cursor, the page size, whether to redact payloads, and their maximum length.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
 /// Like [`LIST`], but lists only dead letters whose payload matches a JSON path.
 pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
-/// Groups dead letters by their error. Takes the same filters, page cursor and page size as [`LIST`].
+/// Groups dead letters by their error. Takes the same filters, pagination cursor and page size as [`LIST`].
 pub const FAILURES: Statement = include_str!("../../sql/dlq_failures.sql");
 /// Returns one dead letter with its history.
 pub const RECORD: Statement = include_str!("../../sql/dlq_record.sql");
@@ -17,8 +17,8 @@ pub const STATS: Statement = include_str!("../../sql/dlq_stats.sql");
 pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
 /// Lists replay plans, the newest first.
 pub const PLANS: Statement = include_str!("../../sql/replay_plans.sql");
-/// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by replay state.
-/// `$3` is the value of `next` from the previous page, or NULL for the first page.
+/// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by their state in
+/// the plan. `$3` is the pagination cursor: the field `next` of the previous page, or NULL for the first page.
 pub const PLAN_RECORDS: Statement = r#"
     SELECT json_build_object(
                'next', CASE WHEN count(*) = $4::int THEN max(r.n) END,
@@ -38,33 +38,33 @@ pub const MAKE_PLAN: Statement = r#"
       FROM json_to_record($1::json) AS r(
                reason text, remediation text, ids uuid[], filter jsonb, "toQueue" text, "toPartition" text, rate numeric,
                canary int, "autoWiden" boolean, "expiresIn" interval, "maxRecords" int, "dryRun" boolean, repair json)"#;
-/// Tells what a replay would mean for the business, by calling the user's SQL function that the queue option
-/// `deadLetterEffect` names. The parameter is the JSON body of `POST /api/v1/dlq/plans`.
+/// Describes the business effect of replaying dead letters, as computed by the user-defined SQL function in the queue
+/// option `deadLetterEffect`. The SQL parameter is the JSON body of `POST /api/v1/dlq/plans`.
 pub const EFFECT: Statement = "SELECT coalesce(json_agg(e), '[]')::text \
           FROM json_to_record($1::json) AS r(ids uuid[], filter jsonb) CROSS JOIN queen.dlq_effect(r.ids, r.filter) e";
 pub const APPROVE: Statement = "SELECT queen.dlq_approve($1, $2)::text";
 pub const RUN: Statement = "SELECT queen.dlq_run($1)::text";
-/// Continues a replay plan that has stopped after its trial messages (the canary).
+/// Continues a replay of dead letters that has stopped after its first few messages (the canary) for a check.
 pub const WIDEN: Statement = "SELECT queen.dlq_widen($1)::text";
 pub const PAUSE: Statement = "SELECT queen.dlq_pause_plan($1)::text";
 pub const RESUME: Statement = "SELECT queen.dlq_resume_plan($1)::text";
 pub const CANCEL: Statement = "SELECT queen.dlq_cancel_plan($1, $2)::text";
-/// Returns a JSON object that tells whether a consumer group of a queue is paused. Returns no row if the group does not
-/// exist.
+/// Returns a JSON object that tells whether a consumer group of a queue is paused. Returns no row if the consumer group
+/// does not exist.
 pub const GROUP: Statement = "SELECT json_build_object('paused', c.paused_at IS NOT NULL)::text FROM queen.consumer_groups c \
           WHERE c.queue = $1 AND c.consumer_group = $2";
-/// Pauses the consumer group `$2` of the queue `$1`, with the reason `$3`. Returns false if the group was already
-/// paused.
+/// Pauses the consumer group `$2` of the queue `$1`, with the reason `$3`. Returns false if the consumer group was
+/// already paused.
 pub const PAUSE_GROUP: Statement = "SELECT queen.pause_group($1, $2, $3)::text";
-/// Resumes a consumer group. Returns false if the group was not paused.
+/// Resumes a consumer group. Returns false if the consumer group was not paused.
 pub const RESUME_GROUP: Statement = "SELECT queen.resume_group($1, $2)::text";
 pub const HAS_QUEUE: Statement = "SELECT EXISTS (SELECT FROM queen.queues WHERE queue = $1)::text";
 /// Replays a dead letter with another payload. The parameters are the dead letter's id, and the JSON body of `POST
 /// /api/v1/dlq/{id}/repair`.
 pub const REPAIR: Statement = "SELECT queen.dlq_repair($1, r -> 'payload', r ->> 'reason', r ->> 'queue', r ->> 'partition')::text \
           FROM (SELECT $2::json) AS body(r)";
-/// Attaches an operator's note to all dead letters with the same error fingerprint. The parameter is the JSON body of
-/// `POST /api/v1/dlq/notes`.
+/// Attaches an operator's note to all dead letters whose error has the given fingerprint (a hash of its text). The
+/// parameter is the JSON body of `POST /api/v1/dlq/notes`.
 pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.fingerprint, n.note)::text \
           FROM json_to_record($1::json) AS n(queue text, \"group\" text, fingerprint text, note text)";
 /// Discards dead letters. The parameter is the JSON body of `POST /api/v1/dlq/discard`. Returns the number of discarded
@@ -72,7 +72,7 @@ pub const NOTE: Statement = "SELECT queen.dlq_note(n.queue, n.\"group\", n.finge
 pub const DISCARD: Statement = "SELECT queen.dlq_discard(r.ids, r.cause, r.note, r.filter, coalesce(r.\"dryRun\", false))::text \
           FROM json_to_record($1::json) AS r(ids uuid[], cause text, note text, filter jsonb, \"dryRun\" boolean)";
 
-/// Returns a warning if the messages that a plan has replayed as a trial have failed again or are still pending.
+/// Returns a warning if any of a replay's first few messages (the canary) has failed again or is not yet processed.
 pub fn unproven(status: &serde_json::Value) -> Option<String> {
     let of = |key: &str| status["canary"][key].as_u64().unwrap_or(0);
     let parts = [(of("failedAgain"), "failed again"), (of("stillPending"), "still pending")];

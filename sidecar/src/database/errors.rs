@@ -40,8 +40,8 @@ fn message(error: &DbError) -> String {
     }
 }
 
-/// Adds the time limit to the error of a statement that the sidecar has cancelled after `limit`. Only the caller knows
-/// that the limit was hit, because `statement_timeout` and `pg_cancel_backend` raise the same SQLSTATE, 57014.
+/// Rewrites the error of a statement that the sidecar has cancelled for taking too long, to state the time limit.
+/// SQLSTATE 57014 does not prove a timeout in the sidecar: `statement_timeout` and `pg_cancel_backend` raise it too.
 pub fn timed_out(mut error: CallError, limit: Duration) -> CallError {
     if let CallError::Refused { state, message } = &mut error
         && state == "57014"

@@ -1,8 +1,8 @@
 //! Calls PostgreSQL through a pool of connections.
 //!
-//! Each database call runs in its own transaction. In transaction mode, PgBouncer supports prepared statements only
-//! from version 1.21, with `max_prepared_statements` above 0. For an older PgBouncer, set
-//! `QUEEN_PREPARED_STATEMENTS=false`. Settings such as the tenant are set for the transaction, not for the session.
+//! Each database call runs in its own transaction, and sets parameters such as `queen.tenant` only for that
+//! transaction. In transaction mode, PgBouncer supports prepared statements only from version 1.21, with
+//! `max_prepared_statements` above 0. For a PgBouncer before 1.21, set `QUEEN_PREPARED_STATEMENTS=false`.
 
 mod connection_string;
 pub mod dead_letters;
@@ -73,7 +73,7 @@ pub struct Database {
 pub struct Call<'a> {
     pub kind: CallKind,
     pub tenant: Tenant,
-    /// The name of the caller in the audit log, or `None` for the name of the sidecar's login.
+    /// The client's name to record in the audit log, or `None` to record the sidecar's database login.
     pub actor: Option<&'a str>,
     pub sql: &'a str,
     pub params: &'a [Param<'a>],
@@ -82,7 +82,7 @@ pub struct Call<'a> {
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum CallKind {
-    /// Calls such as pushes and pops. To save time, those of the default tenant run as a single statement, without
+    /// To save time, frequent calls such as pushes and pops run as a single statement for the default tenant, without
     /// `BEGIN`, [`SETTINGS`] and `COMMIT`.
     Frequent,
     Ordinary,
@@ -127,20 +127,20 @@ impl Database {
         self.call_with(Call::new(CallKind::Frequent, tenant, statement, params)).await
     }
 
-    /// Like [`Database::call`], but with a custom [`CallKind`], timeout and name for the audit log.
+    /// Like [`Database::call`], but the caller chooses the [`CallKind`], the timeout and the audit log's user name.
     pub async fn call_with(&self, call: Call<'_>) -> Result<String, CallError> {
         let Some(row) = self.run(call).await? else { return Ok(String::new()) };
         Ok(row.try_get::<_, Option<String>>(0)?.unwrap_or_default())
     }
 
     /// Runs a query that returns a list, up to a size limit. Fails if the query result exceeds [`MAX_LISTING_BYTES`],
-    /// or if there is no memory for it.
+    /// or does not fit within the sidecar's memory limit for responses.
     pub async fn query(&self, tenant: Tenant, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
         Ok(self.read(MAX_LISTING_BYTES, tenant, statement, params).await?.unwrap_or_default())
     }
 
     /// Runs a query for a single object, for example a message or a queue, without a size limit for the result. Returns
-    /// `None` if the query finds no row. Fails if there is no memory for the query result.
+    /// `None` if the query finds no row. Fails if the sidecar cannot reserve memory for the query result.
     pub async fn find(
         &self,
         tenant: Tenant,
@@ -150,7 +150,7 @@ impl Database {
         self.read(usize::MAX, tenant, statement, params).await
     }
 
-    /// Runs a query. A result above [`MAX_UNRESERVED_BYTES`] is fetched by a second run, after reserving memory for it.
+    /// Runs a query; if its result exceeds [`MAX_UNRESERVED_BYTES`], reserves memory for it and runs the query again.
     async fn read(
         &self,
         max_bytes: usize,
@@ -181,8 +181,8 @@ impl Database {
             if reserved.is_some() {
                 return Err(self.response_memory.count_refusal());
             }
-            // Reserve an eighth more than the measured size, because the result may grow before it is fetched. The
-            // query result is in memory twice: as the received row and as a `String`.
+            // Add an eighth to the query result's size, because it may grow before the query runs again. Reserve memory
+            // for two copies of the query result: the received row and a `String`.
             limit = bytes + bytes / 8;
             reserved = Some(self.response_memory.reserve(2 * limit, Instant::now() + MEMORY_WAIT_TIMEOUT).await?);
         }
@@ -273,7 +273,7 @@ impl Database {
         }
         let settings: [Param<'_>; 2] = [&tenant, &call.actor];
         let set = self.prepare(connection, SETTINGS, &settings).await?;
-        // Send `BEGIN`, the settings, the query and `COMMIT` without waiting for results, to save round trips.
+        // Send `BEGIN`, `SETTINGS`, the query and `COMMIT` without waiting for results, to save round trips.
         let (begun, set, row, committed) = tokio::join!(
             connection.batch_execute("BEGIN"),
             set.run(connection, &settings),
@@ -315,7 +315,7 @@ impl Database {
         health
     }
 
-    /// Returns false once a health check has shown that the database is not sharded.
+    /// Returns whether the database may be sharded, which is assumed until a health check shows that it is not.
     pub fn may_be_router(&self) -> bool {
         self.may_be_router.load(Relaxed)
     }
@@ -352,8 +352,8 @@ impl Query<'_> {
     }
 }
 
-/// A database connection that cancels its running statement when dropped. The connection counts as in use until the
-/// statement ends, so that clients cannot exceed the pool's limit by starting requests and disconnecting.
+/// A database connection that cancels its running statement when dropped. A dropped connection counts as in use until
+/// its statement ends, so that clients cannot exceed the pool's limit by starting requests and disconnecting.
 struct ActiveConnection {
     connection: Option<Object>,
     target: Arc<Target>,
@@ -368,12 +368,12 @@ impl Drop for ActiveConnection {
             target.cancel(connection.cancel_token()).await;
             // Wait until the cancelled statement has ended: only then does PostgreSQL answer this empty query.
             _ = connection.simple_query("").await;
-            // Do not reuse the connection: a transaction may still be open, or the cancel request could hit the next
-            // statement.
+            // Do not reuse a connection after cancelling its statement: a transaction may still be open, or the cancel
+            // request could hit the next statement.
             drop(Object::take(connection));
             drop(browsing);
         };
-        // During shutdown, there may be no Tokio runtime left to cancel the statement.
+        // During shutdown, there may be no Tokio runtime left to cancel the dropped connection's statement.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(end);
         }

@@ -21,7 +21,7 @@ pub enum Trust {
     HostName(Option<PathBuf>),
 }
 
-/// Returns an error if the file with the certificate authorities cannot be read or has no certificate.
+/// Creates the TLS connector, or returns an error if the `sslrootcert` file cannot be read or has no certificate.
 pub fn connector(trust: &Trust) -> Result<MakeRustlsConnect, String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider.clone())
@@ -60,7 +60,7 @@ fn authorities(file: Option<&Path>) -> Result<rustls::RootCertStore, String> {
     Ok(roots)
 }
 
-/// A certificate verifier that ignores the host name. Without a certificate authority, the verifier accepts all
+/// A certificate verifier that ignores the host name. If the field `authority` is `None`, the verifier accepts all
 /// certificates.
 #[derive(Debug)]
 struct AnyHostName {

@@ -54,8 +54,8 @@ impl Selection {
     }
 }
 
-/// Returns an error if the queue or its consumer group does not exist. Checking the names lets a command tell a
-/// misspelt queue or group from one without dead letters.
+/// Returns an error if the queue or its consumer group does not exist. A command that finds no dead letters calls this
+/// function to detect a misspelt queue or group name.
 pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<String>) -> Result<(), Failure> {
     let Some(queue) = queue else { return Ok(()) };
     if db.call(HAS_QUEUE, &[&queue]).await? != true {
@@ -67,8 +67,8 @@ pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<St
     }
 }
 
-/// Returns a JSON object that tells whether a consumer group of a queue is paused. Returns an error if the queue does
-/// not have this group.
+/// Returns a JSON object that tells whether a consumer group of a queue is paused. Returns an error if the queue has no
+/// consumer group with the given name.
 pub async fn find_group(db: &Session, queue: &str, group: &str) -> Result<Value, Failure> {
     let found = db.call(GROUP, &[&queue, &group]).await?;
     if found.is_null() {

@@ -40,7 +40,7 @@ impl List {
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()
-            // Offer a next page only if it has dead letters: a last page that is exactly full also has a `next` cursor.
+            // Check that more dead letters follow, because even the last page has a pagination cursor if it is full.
             && !rows(&self.page(db, Some(next), 1).await?, "records").is_empty()
         {
             more = format!("more: --after {next}");

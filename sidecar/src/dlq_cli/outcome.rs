@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use queen_core::ErrorKind;
 use std::process::ExitCode;
 
-/// The error text for an operator whose database login lacks a role. The error text does not suggest granting the role
+/// The error text for an operator whose database login lacks a role. queen never suggests giving operators the role
 /// `queen_sidecar`, because its members can act in the name of other people.
 const NO_ROLE: &str =
     "the login has no role for this: GRANT queen_viewer (to look) or queen_operator (to act) TO the login";

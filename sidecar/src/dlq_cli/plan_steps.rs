@@ -11,8 +11,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use uuid::Uuid;
 
-/// Advances all running replay plans for 250 ms. `queen dlq` runs replay plans itself while it waits, so it needs no
-/// sidecar or background worker.
+/// Replays dead letters of the running replay plans for 250 ms. The command `queen dlq` calls `queen.run_replays`
+/// itself, so it needs no sidecar or background worker.
 const RUN_REPLAYS: &str = "CALL queen.run_replays(250)";
 
 /// Arguments of `queen dlq approve` and `queen dlq cancel`.
@@ -163,7 +163,7 @@ pub fn summary(status: &Value) -> String {
     lines.join("\n").replace("; \n", "\n")
 }
 
-/// If a plan's trial messages are waiting for paused consumer groups, returns the commands to resume those groups.
+/// Returns commands to resume the paused consumer groups that hold up a replay plan's canary (first messages), if any.
 pub fn paused_groups(status: &Value) -> Option<String> {
     let resume = |group: &Value| {
         format!("queen dlq resume-group {} {}", quoted(&group["queue"]), quoted(&group["consumerGroup"]))
@@ -173,7 +173,7 @@ pub fn paused_groups(status: &Value) -> Option<String> {
     is_waiting.then(|| format!("the group is paused: {}", commands.join("; ")))
 }
 
-/// Tells the operator which command to run once a plan has replayed its trial messages, and why.
+/// Returns advice on what the operator should do once a replay plan has stopped after its first messages (the canary).
 fn step_after_canary(status: &Value) -> String {
     let plan = text(&status["planId"]);
     let Some(reason) = unproven(status) else { return format!("continue: queen dlq widen {plan}") };

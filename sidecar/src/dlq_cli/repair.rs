@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
-/// Options of `queen dlq repair`. These options serialize to the JSON keys of `POST /api/v1/dlq/{id}/repair`.
+/// Options of `queen dlq repair`. The struct serializes to the request body of `POST /api/v1/dlq/{id}/repair`.
 #[derive(Args, Serialize)]
 #[command(after_help = "\
 Examples:

@@ -8,7 +8,7 @@ use std::io::Write;
 use tokio_postgres::Client;
 use uuid::Uuid;
 
-/// A database connection that uses the operator's own login.
+/// A database connection that uses the PostgreSQL role of the person who runs `queen dlq`.
 pub struct Session {
     pub client: Client,
     pub prints_json: bool,

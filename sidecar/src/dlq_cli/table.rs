@@ -1,4 +1,4 @@
-//! Formats the results of commands as tables and texts for people.
+//! Formats the results of `queen dlq` commands as human-readable tables and text.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, Table};
@@ -8,8 +8,8 @@ const MAX_CELL_CHARS: usize = 48;
 /// Maximum width of a table's last column, in characters.
 const MAX_LAST_CELL_CHARS: usize = 240;
 
-/// Formats rows as a table. `columns` contains the JSON key of each column, separated by spaces. The heading of a
-/// column is its JSON key in capital letters: `failedAt` becomes `FAILED AT`.
+/// Formats JSON objects as a table. `columns` is a space-separated list of the JSON keys to show as columns. The
+/// heading of a column is its JSON key in capital letters: `failedAt` becomes `FAILED AT`.
 pub fn table(columns: &str, rows: &[Value]) -> String {
     let keys: Vec<&str> = columns.split_whitespace().collect();
     let mut table = Table::new();

@@ -12,9 +12,9 @@ pub struct Caller {
     pub subject: Option<String>,
     /// Whether the client may see payloads that are otherwise redacted or encrypted.
     pub may_change: bool,
-    /// Whether the client may configure a queue's retention, and whether the queue's replays need approval.
+    /// Whether the client may change the queue options that control retention and the approval of dead-letter replays.
     pub may_govern: bool,
     pub client: Client,
-    /// The memory that is reserved for the request's body, or `None` if the body is small.
+    /// The memory that is reserved for the request's body, or `None` if the body has at most 64 KiB.
     pub body_memory: Option<Arc<MemoryPermit>>,
 }

@@ -19,7 +19,7 @@ const DISCONNECTED: Interest = Interest::PRIORITY;
 /// The reading half of a socket, shared so that [`Client`] can watch for a disconnect while hyper reads.
 struct SharedReader(Arc<OwnedReadHalf>);
 
-/// Tells whether the client of a connection has disconnected, without keeping the connection open. The default value
+/// Tells whether the client of a connection has disconnected, without keeping the connection open. `Client::default()`
 /// stands for a client that never disconnects.
 #[derive(Clone, Default, Debug)]
 pub struct Client(Option<Weak<OwnedReadHalf>>);

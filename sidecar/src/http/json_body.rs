@@ -10,8 +10,8 @@ use std::fmt;
 /// Maximum length of a JSON array in a request, because a two-byte element can need a hundred bytes once it is parsed.
 pub const MAX_ELEMENTS: usize = 100_000;
 
-/// The arrays under these keys of a request body may have at most [`MAX_ELEMENTS`] elements. Arrays inside payloads
-/// have no length limit, because payloads are not parsed.
+/// The keys of a request body whose arrays may have at most [`MAX_ELEMENTS`] elements. Arrays inside message payloads
+/// may have more elements, because the sidecar does not parse payloads.
 const LIMITED_LISTS: [&str; 6] = ["items", "acknowledgments", "operations", "requiredLeases", "ids", "traceNames"];
 
 /// Keys to suggest in the error if a client sends a bare array instead of an object such as `{"items": […]}`.
@@ -54,8 +54,8 @@ pub fn optional_object<'a, const N: usize>(
     if text.trim().is_empty() { Ok([None; N]) } else { object(text, names) }
 }
 
-/// Reads a JSON object like [`object`], but refuses unknown keys. Do not use this function for routes that must stay
-/// compatible with the broker Queen MQ, whose clients may send unknown keys.
+/// Reads a JSON object like [`object`], but refuses unknown keys. Routes that must stay compatible with the broker
+/// Queen MQ must not use `strict_object`, because that broker's clients may send unknown keys.
 pub fn strict_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
@@ -101,8 +101,8 @@ pub fn check_json(body: &str) -> Result<(), Problem> {
     })
 }
 
-/// Converts an error of `queen-core` about a request body to an HTTP error. If the error text begins with `push item`
-/// or `ack item`, the first word is removed.
+/// Converts an error of `queen-core` about a request body to an HTTP error. Shortens a leading "push item" or "ack
+/// item" in the error text to "item".
 pub fn bad_payload(error: PayloadError) -> Problem {
     let text = error.to_string();
     let item = text.strip_prefix("push ").or(text.strip_prefix("ack ")).filter(|rest| rest.starts_with("item "));
@@ -140,11 +140,11 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
     }
 }
 
-/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. For the array `operations`, the `items` of each
-/// operation count towards the limit too. A value that is not an array passes this length check, because the parser
-/// later reports a better error for it.
+/// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. In a request's `operations` array, the elements
+/// of nested `items` arrays also count towards [`MAX_ELEMENTS`]. Accepts a value that is not an array, because the
+/// route reports a clearer error when it parses the value.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
-    // Skip counting if the array's text is too short to exceed the limit: an element plus comma has at least two bytes.
+    // An element and its comma take at least two bytes, so a short JSON text cannot exceed `MAX_ELEMENTS`.
     if list.len() <= 2 * MAX_ELEMENTS {
         return Ok(());
     }

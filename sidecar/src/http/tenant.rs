@@ -4,7 +4,7 @@ use crate::error::Problem;
 use axum::http::HeaderMap;
 use uuid::Uuid;
 
-/// The header with the tenant, which a trusted proxy sets.
+/// Name of the HTTP header in which a trusted proxy passes the tenant's id.
 pub const HEADER: &str = "x-queen-tenant";
 
 /// The id of a tenant. Different tenants can have queues with the same names.

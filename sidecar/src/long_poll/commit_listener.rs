@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 /// Maximum time that a call of `queen.wait_changes` waits for commits. If the sidecar is killed during
-/// `queen.wait_changes`, PostgreSQL notices this only when the call ends.
+/// `queen.wait_changes`, PostgreSQL notices the lost connection only when the call ends.
 const MAX_WAIT_MS: i32 = 10_000;
 /// Pause between two calls of `queen.wait_changes`, so that a busy database reports its commits in batches.
 const PAUSE: Duration = Duration::from_millis(1);

@@ -25,7 +25,7 @@ impl Pops {
 }
 
 impl Commits<'_> {
-    /// Waits for the next commit that changes the queue, but does not report it before `earliest`. Returns `false` if
+    /// Waits for the next commit that changes the queue, and at least until the instant `earliest`. Returns `false` if
     /// no commit changes the queue before the time `deadline`, or if the sidecar shuts down.
     pub async fn next(&mut self, earliest: Instant, deadline: Instant) -> bool {
         let changed = async {

@@ -19,7 +19,7 @@ const QUERY: Statement = "SELECT json_build_object('minWait', (q.options ->> 'mi
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct QueueState {
-    /// The value of `minPopWaitTime` in milliseconds.
+    /// How long a long poll may wait for a full batch (the queue option `minPopWaitTime`), in milliseconds.
     min_wait: u64,
     /// Number of messages in the queue that the consumer group has not consumed, or `None` if the group has not popped
     /// yet.
@@ -27,8 +27,8 @@ struct QueueState {
 }
 
 impl Pops {
-    /// Waits until the queue has enough messages for a full batch, or until `minPopWaitTime` is over. Returns at once
-    /// if the queue has no messages.
+    /// Waits until the queue has as many messages as the pop asks for, but no longer than the queue's `minPopWaitTime`.
+    /// Returns at once if the queue has no messages.
     pub(super) async fn wait_for_full_batch(&self, request: &PopRequest) {
         let Target::Queue(queue) = &request.target else { return };
         let last_check = || self.without_min_wait.lock().get(&(request.tenant, queue.clone())).copied();
@@ -45,7 +45,7 @@ impl Pops {
         }
     }
 
-    /// Returns the time until the next check of the queue, or `None` if the pop should run now.
+    /// Returns how long to sleep before counting the queue's messages again, or `None` if the pop should run now.
     async fn pause_for_more(&self, request: &PopRequest, queue: &String, began: Instant) -> Option<Duration> {
         let params: [Param<'_>; 2] = [queue, &request.group];
         let call = Call::new(CallKind::Ordinary, request.tenant, QUERY, &params);

@@ -34,12 +34,12 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use wait_queue::{Key, WaitQueues};
 
-/// Extra time that a long poll waits for a running database call after the client's timeout.
+/// Extra time that a long poll waits for PostgreSQL's answer if the poll times out in the middle of a database call.
 const ANSWER_GRACE: Duration = Duration::from_secs(2);
 const RETRY_AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Initial and maximum backoff of a long poll when messages are ready, but another transaction locks their partition.
 const RETRY_AFTER_DUE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// If a pop that creates a consumer group is delayed this long, the group's start is backdated to the pop's arrival.
+/// If a pop waits at least this long before it creates its consumer group, the group gets messages pushed meanwhile.
 const PROMPT: Duration = Duration::from_millis(50);
 /// Amounts of memory that a pop tries to reserve for its response, largest first.
 const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
@@ -50,7 +50,7 @@ pub struct Pops {
     database: Database,
     metrics: Arc<Metrics>,
     pub queues: WaitQueues,
-    /// Caches which queues have no `minPopWaitTime`, and when each was last checked.
+    /// The queues whose option `minPopWaitTime` is 0, each with the time at which the sidecar last read that option.
     without_min_wait: Mutex<HashMap<(Tenant, String), std::time::Instant>>,
     /// Limits the number of pops that call PostgreSQL at the same time, so that pushes and acknowledgments also get
     /// connections.
@@ -84,8 +84,8 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// If the pop creates a consumer group after waiting at least this long, the group's start is backdated to `began`,
-    /// so that it does not miss the messages pushed meanwhile.
+    /// If the pop waits at least this long and then creates its consumer group, the group also gets the messages that
+    /// were pushed while the pop waited.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }
@@ -122,9 +122,9 @@ impl Pops {
         self.start(Attempt::first(request, client)).await.unwrap_or(Err(CallError::Lost))
     }
 
-    /// Pops, and waits for messages until the timeout, or until `is_paused` becomes true. Retries the pop while
-    /// PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the sidecar has no memory for the response
-    /// before the timeout.
+    /// Runs a long poll, which waits for messages until `timeout` has passed or pops are paused for maintenance.
+    /// Retries the pop while PostgreSQL is unreachable. Fails if PostgreSQL refuses the pop, or if the sidecar has no
+    /// memory for the response before the timeout.
     pub async fn wait(
         self: &Arc<Self>,
         request: PopRequest,
@@ -193,7 +193,7 @@ impl Pops {
         }
     }
 
-    /// Runs a pop, or returns `None` if PostgreSQL has not answered shortly after the deadline.
+    /// Runs a pop, or returns `None` if PostgreSQL has not answered shortly after the long poll's timeout.
     async fn pop_before(
         self: &Arc<Self>,
         deadline: &mut Deadline,
@@ -226,8 +226,7 @@ impl Pops {
             let result = pops.pop_within_memory(&attempt, &reply).await;
             let undelivered = if attempt.client.has_disconnected() { Some(result) } else { reply.send(result).err() };
             if let Some(Ok(Popped { lease: Some(lease), .. })) = undelivered {
-                // Ignore an error in ending the lease, because the messages become available again when the lease
-                // expires.
+                // Ignore a failure to release the popped messages, because their lease expires anyway.
                 _ = pops.database.call(attempt.request.tenant, RELEASE, &[&lease]).await;
             }
         });
@@ -256,7 +255,7 @@ impl Pops {
             let waited = Some(attempt.began.elapsed()).filter(|waited| *waited >= attempt.min_counted_wait);
             let result = request.pop(database, bytes, waited).await;
             if matches!(&result, Err(CallError::Refused { state, .. }) if state == RESPONSE_TOO_LONG) {
-                // While this pop waits for more memory, let smaller pops use its memory and call PostgreSQL instead.
+                // Release this pop's semaphore permits before waiting for more memory, so that other pops can run.
                 drop((call, permit));
                 reserved = Some(budget.reserve(4 * bytes, attempt.memory_deadline).await?);
                 continue;

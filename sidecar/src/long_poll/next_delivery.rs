@@ -1,5 +1,5 @@
 //! Asks PostgreSQL when a lease expires or a delayed message becomes available, so that long polls can retry then.
-//! Commits wake long polls, but the end of a lease or delay involves no commit.
+//! Long polls are normally woken by commits, but nothing is committed when a lease or a message's delay expires.
 
 use super::Pops;
 use super::pop::Target;
@@ -20,11 +20,11 @@ const MAX_QUEUES_PER_CALL: usize = 2000;
 
 const NEXT_DELIVERIES: Statement = "SELECT queen.due_json($1)";
 
-/// Selects the long polls for which [`update`] asks PostgreSQL when they should retry.
+/// Selects the long polls for which the function [`update`] asks PostgreSQL when the next message becomes available.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Which {
     All,
-    /// Only the long polls for which PostgreSQL has not yet said when to retry.
+    /// Selects only the long polls for which the sidecar does not yet know when the next message becomes available.
     Unknown,
 }
 
@@ -48,8 +48,8 @@ pub async fn update(pops: &Pops, which: Which) {
     let mut by_tenant: HashMap<Tenant, Vec<Arc<WaitQueue>>> = HashMap::new();
     for queue in pops.queues.all() {
         match queue.key.target {
-            // Long polls that select queues by `namespace` or `task` retry every second, because the sidecar does not
-            // know which queues match.
+            // Long polls that select queues by the queue option `namespace` or `task` retry every second, because the
+            // sidecar does not know which queues match.
             Target::Matching { .. } if which == Which::All => queue.notify(),
             Target::Matching { .. } => {}
             _ if queue.key.group.is_none() => {}
@@ -59,7 +59,7 @@ pub async fn update(pops: &Pops, which: Which) {
     }
     for (tenant, queues) in by_tenant {
         for queues in queues.chunks(MAX_QUEUES_PER_CALL) {
-            // Ignore database errors, because the query is repeated every second.
+            // Ignore database errors, because the sidecar asks PostgreSQL about these long polls every second.
             _ = update_queues(pops, tenant, queues).await;
         }
     }

@@ -15,8 +15,8 @@ use uuid::Uuid;
 /// SQLSTATE of the error with which PostgreSQL refuses a pop whose response would be too long.
 pub const RESPONSE_TOO_LONG: &str = "22012";
 
-/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. If the pop creates
-/// a consumer group, the group's start is backdated by the `$13` seconds that the client has waited.
+/// If a pop's result is too large, the statement deliberately divides by zero to roll the pop back. A consumer group
+/// that the pop creates also gets the messages pushed while the client waited (the last `$13` seconds).
 macro_rules! pop_sql {
     ($function_and_target:literal) => {
         concat!(
@@ -47,7 +47,7 @@ pub enum Target {
         queue: String,
         partition: String,
     },
-    /// All queues whose options `namespace` and `task` have these values.
+    /// Selects all queues that are labelled with the given `namespace` and `task` in their queue options.
     Matching {
         namespace: Option<String>,
         task: Option<String>,
@@ -71,12 +71,12 @@ pub struct PopRequest {
     pub group: String,
     pub batch: i32,
     pub partitions: i32,
-    /// Duration of the lease in seconds, or `None` for the queue's option `leaseTime`.
+    /// Duration of the lease in seconds, or `None` to use the queue's option `leaseTime`.
     pub lease_seconds: Option<i32>,
     pub auto_ack: bool,
     /// Whether a new consumer group gets `all` messages of the queue, or only `new` messages.
     pub subscription_mode: &'static str,
-    /// The optional start time of a new consumer group: `now` or a timestamp.
+    /// If set, a consumer group that this pop creates gets the messages pushed since this time (`now` or a timestamp).
     pub subscription_from: Option<String>,
     pub conflation: Option<bool>,
 }
@@ -85,7 +85,7 @@ pub struct PopRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ResponseLimit {
     messages: i32,
-    /// Maximum length of PostgreSQL's result, in bytes.
+    /// Maximum length of the JSON text that PostgreSQL returns for the pop, in bytes.
     result_bytes: i32,
     /// Maximum total size of the popped messages, in bytes.
     max_bytes: i32,
@@ -100,12 +100,12 @@ pub struct Popped {
     /// The queue of the first popped message, for statistics, or `None` if the request itself names the queue.
     pub queue: Option<String>,
     pub lag: Option<Duration>,
-    /// The memory that is reserved for the body, or `None` if the body is small.
+    /// The memory that is reserved for the response body, or `None` if the body has at most 64 KiB.
     pub memory: Option<MemoryPermit>,
     /// Whether the consumer group skips all but the newest message of each partition, or `None` if this is unknown.
     pub conflation: Option<bool>,
-    /// True if the pop's consumer group does not exist yet. A pop normally creates its group, but the requested
-    /// partition may not exist, or the group's creation may not be committed yet.
+    /// True if the pop's consumer group does not exist yet. A consumer group can still be missing after its first pop
+    /// if the requested partition does not exist, or if the group's creation has not been committed yet.
     pub is_unsubscribed: bool,
 }
 
@@ -157,9 +157,9 @@ struct Message<'a> {
 }
 
 impl PopRequest {
-    /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates a consumer group, the
-    /// group's start is backdated by `waited`, so that it gets the messages pushed while the client waited. Returns
-    /// [`RESPONSE_TOO_LONG`], and claims no message, if a single message is too long.
+    /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates a consumer group for new
+    /// messages only, with no start time, the group also gets those pushed within the last `waited` interval. Fails
+    /// with [`RESPONSE_TOO_LONG`], and leases nothing, if a single message needs more than `memory` bytes.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
         let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());
@@ -192,8 +192,8 @@ impl PopRequest {
 
     /// Computes a pop's size limits, so that PostgreSQL's result plus the HTTP response fit into `memory` bytes.
     fn response_limit(&self, memory: usize) -> ResponseLimit {
-        // Each message in the response repeats the names of queue, partition and group. Double the length of each name
-        // to allow for JSON escapes.
+        // Each message in the response repeats the names of queue, partition and group, so budget twice their length to
+        // allow for JSON escapes.
         let names = 2 * self.group.len()
             + match &self.target {
                 Target::Queue(_) => UNKNOWN_NAME_BYTES,

@@ -19,8 +19,8 @@ pub struct Key {
 
 pub struct WaitQueue {
     pub key: Key,
-    /// A waiting pop must hold this lock to call PostgreSQL. The mutex holds the value that the commit counter
-    /// [`Signal::changes`] had at the last empty pop, so that the next pop can tell whether anything has changed.
+    /// A waiting pop must hold this lock to call PostgreSQL. The mutex stores the queue's commit count
+    /// ([`Signal::changes`]) as of the last pop that found no messages, so that the next pop can detect newer commits.
     pub first: tokio::sync::Mutex<Option<u64>>,
     /// Tells the first waiting pop when to call PostgreSQL again.
     pub signal: watch::Sender<Signal>,
@@ -32,7 +32,7 @@ pub struct Signal {
     pub changes: u64,
     /// Time at which messages may become available without a commit, for example because a lease expires.
     pub next_delivery: Option<Instant>,
-    /// Whether `next_delivery` is up to date: false after an empty pop, until PostgreSQL has said when to retry.
+    /// Whether the field `next_delivery` has been refreshed from PostgreSQL since the last pop that found no messages.
     pub is_next_delivery_known: bool,
     /// Whether the consumer group skips all but the newest message of each partition, or `None` if this is unknown.
     pub conflation: Option<bool>,
@@ -50,7 +50,7 @@ impl WaitQueue {
         });
     }
 
-    /// Records that a pop has found no messages, so the sidecar must ask PostgreSQL anew when to retry.
+    /// Records that a pop has found no messages, so that the sidecar asks PostgreSQL when the next message is due.
     pub fn found_nothing(&self, conflation: Option<bool>) {
         self.signal.send_if_modified(|signal| {
             signal.is_next_delivery_known = false;
@@ -94,8 +94,8 @@ impl WaitQueues {
         self.0.lock().values().flat_map(HashMap::values).map(|entry| entry.queue.clone()).collect()
     }
 
-    /// Wakes the long polls of a queue. Also wakes all of the tenant's long polls that select queues by `namespace` or
-    /// `task`.
+    /// Wakes the long polls of a queue. Also wakes all of the tenant's long polls that select queues by the queue
+    /// option `namespace` or `task` instead of by name.
     pub fn notify(&self, tenant: Tenant, queue: &str) {
         let queues = self.0.lock();
         for name in [queue, ""] {

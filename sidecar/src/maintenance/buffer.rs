@@ -17,8 +17,8 @@ use uuid::Uuid;
 /// An error in reading or writing the push buffer.
 pub type Error = redb::Error;
 
-/// The table of buffered pushes. Each push is keyed by the sequence number of its first message. Each row contains a
-/// push's tenant, its message count, and its messages as JSON.
+/// The redb table of buffered pushes, which maps the sequence number of a push's first message to the push's tenant,
+/// its message count, and its messages as JSON.
 const PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("pushes");
 const FILE: &str = "pushes.redb";
 /// Name of the folder for pushes that the database has refused.
@@ -33,7 +33,7 @@ const MAX_BYTES_PER_CALL: usize = 8 << 20;
 pub struct BufferedPush {
     pub tenant: Tenant,
     pub messages: u32,
-    /// The messages as a JSON array for the database. Each message has a deduplication key.
+    /// The push's messages as a JSON array, each with a `transactionId` by which queen recognises duplicates.
     pub array: String,
 }
 
@@ -53,13 +53,13 @@ impl Buffer {
         Buffer { folder, database: Mutex::default(), pending: watch::Sender::default() }
     }
 
-    /// Opens the push buffer's file if it is closed. Fails if the push buffer's file is inaccessible, damaged, or in
-    /// use by another process.
+    /// Opens the push buffer's file if it is closed. Fails if the file is inaccessible, damaged, or in use by another
+    /// process.
     pub fn open(&self) -> Result<(), Error> {
         self.with_database(|_| Ok(()))
     }
 
-    /// Returns whether the push buffer's file is open. The push buffer's file is closed after an error.
+    /// Returns whether the push buffer's file is open, which means that the last access to it has succeeded.
     pub fn is_healthy(&self) -> bool {
         self.database.lock().is_some()
     }
@@ -110,7 +110,7 @@ impl Buffer {
     }
 
     /// Removes the given number of pushes from the front of the push buffer. Shrinks the file once the push buffer is
-    /// empty. Pushes that cannot be removed from the push buffer are sent to PostgreSQL again.
+    /// empty. If removing already sent pushes fails, the sidecar sends them to PostgreSQL a second time.
     pub fn remove_oldest(&self, pushes: usize) -> Result<(), Error> {
         self.with_database(|database| {
             let transaction = database.begin_write()?;
@@ -149,7 +149,7 @@ impl Buffer {
         files.filter_map(|file| Some(file.metadata().ok()?.len())).collect()
     }
 
-    /// Runs `work`, which blocks, on a separate thread, so that async tasks can continue.
+    /// Runs the blocking closure `work` on a separate thread, so that async tasks can continue.
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Buffer>,
         work: impl FnOnce(&Buffer) -> Result<T, Error> + Send + 'static,
@@ -160,7 +160,7 @@ impl Buffer {
             .unwrap_or_else(|error| Err(IoError::other(error).into()))
     }
 
-    /// Runs `work` with the push buffer's open file, and closes the file after an error.
+    /// Passes the push buffer's open file to the closure `work`, and closes the file if the closure fails.
     fn with_database<T>(&self, work: impl FnOnce(&mut Database) -> Result<T, Error>) -> Result<T, Error> {
         let mut open = self.database.lock();
         let mut database = match open.take() {
@@ -173,7 +173,7 @@ impl Buffer {
     }
 
     fn open_file(&self) -> Result<Database, Error> {
-        // Only the owner may read the push buffer's folder, because it contains payloads.
+        // Only the sidecar's Unix user may read the push buffer's folder, because it contains message payloads.
         DirBuilder::new().recursive(true).mode(0o700).create(self.folder.join(REFUSED))?;
         let path = self.folder.join(FILE);
         let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// Maximum number of pushes that are written to disk together.
 const MAX_PUSHES_PER_SYNC: usize = 1000;
 
-/// A maintenance mode, which an administrator turns on or off.
+/// Selects one of the two maintenance modes: pausing pushes or pausing pops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Switch {
     Pushes,
@@ -45,7 +45,7 @@ pub struct Maintenance {
     writer: mpsc::UnboundedSender<UnwrittenPush>,
     pushes: watch::Sender<bool>,
     pops: watch::Sender<bool>,
-    /// Locked while a maintenance mode is switched, so that its state on disk matches its state in memory.
+    /// Serializes turning maintenance modes on and off, so that their state on disk matches their state in memory.
     turning: Mutex<()>,
 }
 
@@ -64,8 +64,8 @@ pub struct BufferStatus {
 }
 
 impl Maintenance {
-    /// Restores the maintenance modes from before the restart. Starts a task that drains the push buffer into
-    /// PostgreSQL. If the buffer's file is unusable, pushes and pops still work, but maintenance cannot be turned on.
+    /// Restores the maintenance modes that were on when the sidecar last stopped. Starts sending buffered pushes to
+    /// PostgreSQL. If the push buffer is unusable, pushes and pops still work, but maintenance cannot be turned on.
     pub fn new(folder: &Path, database: Database) -> Maintenance {
         let buffer = Arc::new(Buffer::new(folder.to_owned()));
         let opened = buffer.open();
@@ -148,7 +148,7 @@ impl Maintenance {
     /// Returns the state of the push buffer, and may block on disk I/O.
     pub fn status(&self) -> BufferStatus {
         let refused = self.buffer.refused_files();
-        // Copy the value out of the watch channel, because calling `is_healthy` with the channel locked could deadlock.
+        // Copy the message count first, because calling `is_healthy` while borrowing `self.pending` could deadlock.
         let pending = *self.pending.borrow();
         BufferStatus {
             pending,

@@ -63,7 +63,7 @@ async fn resend<F: Future<Output = Result<(), CallError>>>(
     match store(*tenant, messages.clone()).await {
         Ok(()) => {}
         Err(CallError::Refused { .. }) if pushes.len() > 1 => {
-            // PostgreSQL has refused the batch, so send each push alone to find the invalid ones.
+            // PostgreSQL has refused a batch of several pushes, so send each push alone to find the invalid ones.
             for push in pushes {
                 Box::pin(resend(buffer, std::slice::from_ref(push), store)).await?;
             }
@@ -95,7 +95,7 @@ mod tests {
     use std::sync::Mutex;
     use tempfile::{TempDir, tempdir};
 
-    /// A fake database that refuses messages containing `bad`. `failures` is the number of calls that fail at first.
+    /// A fake database that fails its first N writes (N = `self.failures`), and refuses messages containing "bad".
     #[derive(Clone, Default)]
     struct FakeDatabase {
         stored: Arc<Mutex<Vec<String>>>,

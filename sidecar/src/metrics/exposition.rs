@@ -31,7 +31,7 @@ impl Exposition {
         self.begin(name, help, "histogram")
     }
 
-    /// Writes metrics that a query has returned: a list of `{"name", "help", "values": [[labels, value], …]}`.
+    /// Writes metrics that an SQL query has returned: a list of `{"name", "help", "values": [[labels, value], …]}`.
     pub fn query_result(&mut self, metrics: &[Value]) {
         fn text(value: &Value) -> &str {
             value.as_str().unwrap_or_default()
@@ -60,7 +60,7 @@ impl Metric<'_> {
         self.line("", labels, value);
     }
 
-    /// Writes one histogram of the metric, in milliseconds.
+    /// Writes the buckets, sum and count of a histogram of durations in milliseconds.
     pub fn histogram(&mut self, label: (&str, &str), histogram: &Histogram) {
         let counts = histogram.cumulative();
         let bounds = BOUNDS.iter().map(u16::to_string).chain(["+Inf".to_owned()]);

@@ -18,10 +18,10 @@ pub struct Minutes(Mutex<BTreeMap<u64, QueueTallies>>);
 
 type QueueTallies = HashMap<(Tenant, String), Tally>;
 
-/// The statistics of one minute for one tenant.
+/// One minute's request and message counts, for one tenant or for all.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct Minute {
-    /// The number of minutes since 1970.
+    /// The start of this minute, in minutes since 1970.
     pub number: u64,
     /// Request and message counts by queue name. Requests that name no queue are counted under the empty string.
     pub queues: BTreeMap<String, Tally>,
@@ -51,8 +51,7 @@ impl Minutes {
         });
     }
 
-    /// Updates the statistics of the given minute. If the system clock was set back, updates the latest recorded minute
-    /// instead.
+    /// Updates the statistics of the given minute or, if the system clock was set back, of the latest recorded minute.
     fn change(&self, number: u64, change: impl FnOnce(&mut QueueTallies)) {
         let mut minutes = self.0.lock();
         let number = minutes.last_key_value().map_or(number, |(last, _)| number.max(*last));
@@ -62,7 +61,7 @@ impl Minutes {
         change(minutes.entry(number).or_default());
     }
 
-    /// Returns the statistics of each minute in a range, even without activity. If `tenant` is `None`, adds up the
+    /// Returns the statistics of each minute in a range, including idle minutes. If `tenant` is `None`, adds up the
     /// activity of all tenants.
     pub fn get(&self, tenant: Option<Tenant>, numbers: RangeInclusive<u64>) -> Vec<Minute> {
         let stored = self.0.lock();

@@ -45,9 +45,9 @@ pub struct Metrics {
     /// The counters of pushes, pops and acknowledgments, in this order.
     pub operations: [Counts; 3],
     pub targeted: AtomicU64,
-    /// Number of pops that name no partition.
+    /// Number of database calls for pops that name no partition.
     pub wildcard: AtomicU64,
-    /// Number of pops that waited for a fuller batch (queue option `minPopWaitTime`).
+    /// Number of pops that waited for more messages to fill their batch (queue option `minPopWaitTime`).
     pub fill_waits: AtomicU64,
     pub fill_wait_micros: AtomicU64,
     /// Number of database calls that have failed for a reason other than an invalid request.
@@ -86,7 +86,7 @@ impl Metrics {
         }
     }
 
-    /// Records a finished pop in the statistics. `lag` is the age of the first message in the response.
+    /// Records a finished pop in the statistics. `lag` is the age of the first message that the pop has returned.
     pub fn popped(&self, tenant: Tenant, queue: &str, messages: usize, lag: Option<Duration>) {
         let lag = lag.map(|lag| lag.as_millis() as u64);
         let tally = Tally {

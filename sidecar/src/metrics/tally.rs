@@ -5,9 +5,9 @@ use std::ops::AddAssign;
 
 #[derive(AddAssign, Clone, Copy, PartialEq, Default, Debug)]
 pub struct Tally {
-    /// Number of push requests that contained a message for the queue.
+    /// Number of push requests, where a request counts once for each queue that it pushes to.
     pub push_requests: u64,
-    /// Number of pushed messages, including duplicates.
+    /// Number of pushed messages, including those that deduplication has dropped.
     pub push_messages: u64,
     /// Number of pops, including pops that found no messages.
     pub pop_requests: u64,

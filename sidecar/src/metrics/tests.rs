@@ -36,7 +36,7 @@ fn shipped(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// Collects the Prometheus expressions of a dashboard.
+/// Collects the Prometheus expressions of a Grafana dashboard.
 fn expressions(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(map) => {
@@ -58,7 +58,7 @@ fn alerts_and_dashboard_use_only_existing_metrics() {
     wanted.push(shipped("alerts.yml"));
     let names = series(&wanted.join("\n"));
     assert!(names.len() > 5, "{names:?}");
-    // Each declaration of a metric begins with its name in quotes, followed by the help text.
+    // In the Rust and SQL sources, a metric is declared by its name in quotes, followed by its help text.
     let in_routes = include_str!("../routes/metrics.rs");
     let in_queries = concat!(include_str!("../../sql/sample.sql"), include_str!("../../sql/dlq_metrics.sql"));
     for name in names {

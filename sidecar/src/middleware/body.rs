@@ -44,8 +44,8 @@ pub async fn read_within(
             if permit.is_none() {
                 let refused = budget.count_refusal().into();
                 drop(bytes);
-                // Read the rest of the body before responding, because a client that is still sending does not read the
-                // response.
+                // Read the rest of the refused request's body before responding, because a client that is still sending
+                // does not read the response.
                 let mut rest = Limited::new(body, max_bytes - length);
                 while let Ok(Some(Ok(_))) = timeout(max_pause, rest.frame()).await {}
                 return Err(refused);

@@ -20,7 +20,7 @@ const FETCH_SITE: &str = "sec-fetch-site";
 
 /// Domains that do not exist in public DNS, so an attacker's website cannot use them.
 const PRIVATE_DOMAINS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
-/// Maximum length of a host name in an error message.
+/// Maximum number of bytes of a host name that are quoted in an error message.
 const MAX_QUOTED_BYTES: usize = 255;
 
 /// Returns 403 if the `Host` header has a public DNS name that is not in `allowed`. Accepts requests without a `Host`
@@ -51,7 +51,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Returns whether this name cannot exist in public DNS.
+/// Returns whether a host is an IP address, or a name such as `localhost` that cannot exist in public DNS.
 fn is_private(name: &str) -> bool {
     let ipv6 = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
     if ipv6.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok()) || name.parse::<Ipv4Addr>().is_ok() {
@@ -61,9 +61,9 @@ fn is_private(name: &str) -> bool {
     !name.contains('.') || relative == "localhost" || PRIVATE_DOMAINS.iter().any(|domain| relative.ends_with(domain))
 }
 
-/// Refuses cross-origin API requests from browsers. A valid token does not make a cross-origin request safe, because a
-/// proxy may have added it. Recognises cross-origin requests by the headers `Sec-Fetch-Site` and `Origin`. Also checks
-/// `User-Agent`, because a browser may load an image without sending `Sec-Fetch-Site` or `Origin`.
+/// Refuses cross-origin API requests from browsers. Even a request with a valid token may be forged, because a proxy
+/// may add the token automatically. Recognises cross-origin requests by the headers `Sec-Fetch-Site` and `Origin`.
+/// Detects browsers by `User-Agent` too, because a request for an image may lack `Sec-Fetch-Site` and `Origin`.
 pub fn check_page(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
     let is_api = ["/api/", "/internal/"].iter().any(|root| path.starts_with(root));
     let is_same_origin = headers.get(FETCH_SITE).is_some_and(|site| site == "same-origin");

@@ -29,7 +29,7 @@ pub async fn handle(State(app): State<Shared>, request: Request, next: Next) -> 
         Err(problem) => problem.into_response(),
     };
     let mut response = hold_memory(&app, &method, response).await;
-    // The error text can be logged, because it contains neither payloads nor encryption keys.
+    // A failed request's error text is safe to log, because it contains neither payloads nor encryption keys.
     let error = response.extensions_mut().remove::<ErrorText>().map(|error| error.0);
     let (status, ms) = (response.status().as_u16(), began.elapsed().as_millis() as u64);
     let shown_id = id.to_str().unwrap_or_default();
@@ -66,7 +66,7 @@ async fn admit(app: &Shared, request: Request) -> Result<Request, Problem> {
     Ok(Request::from_parts(request, body.into()))
 }
 
-/// Counts a large response against the memory budget until the client has read it.
+/// Counts a large response against the sidecar's memory budget for responses until the client has read it.
 async fn hold_memory(app: &Shared, method: &Method, mut response: Response) -> Response {
     let bytes = response.body().size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(0);
     let permit = match response.extensions_mut().remove::<Arc<MemoryPermit>>() {

@@ -39,8 +39,8 @@ impl Activity {
         merge(json!({ "timeRange": { "from": from, "to": to }, "bucketMinutes": 1 }), body)
     }
 
-    /// Returns one data point of statistics per minute, for one queue or for all. The newest data point also contains
-    /// the sidecar's current load.
+    /// Returns one data point of statistics per minute, for one queue or for all. The last minute's data point also
+    /// contains the sidecar's use of CPU, memory and database connections.
     pub fn series(&self, context: &Context, queue: Option<&str>) -> Vec<Value> {
         let mut series: Vec<Value> = self.minutes.iter().map(|minute| server_point(minute, queue)).collect();
         if let Some(last) = series.last_mut() {
@@ -110,7 +110,7 @@ fn server_point(minute: &Minute, queue: Option<&str>) -> Value {
     merge(counts(&tally), rates)
 }
 
-/// Returns the current load of this process and of its connections to PostgreSQL.
+/// Returns this sidecar's use of CPU, memory and database connections.
 fn load(app: &Shared) -> Value {
     let (size, idle, waiting) = app.database.pool_status();
     let (user, system) = process::cpu_micros();
@@ -130,8 +130,8 @@ fn load(app: &Shared) -> Value {
     })
 }
 
-/// Returns a queue's request and message counts for one minute. A queue's ack counts are always 0, because acks name no
-/// queue.
+/// Returns a queue's request and message counts for one minute. The per-queue ack counts are always 0, because an ack
+/// request does not say which queue its messages belong to.
 pub fn queue_point(minute: &Minute, queue: &str, tally: &Tally, hostname: &str) -> Value {
     let time = timestamps::format_minute(minute.number);
     let rates = json!({

@@ -23,11 +23,11 @@ const POSTGRES_STATS: Statement = include_str!("../../sql/postgres_stats.sql");
 const HOUR: u32 = 3600;
 /// Maximum length of the period that charts can show, in seconds.
 const MAX_HISTORY: u32 = 31 * 24 * HOUR;
-/// `GET /api/v1/analytics/workload` reports at most this many queues, and prefers the newest.
+/// `GET /api/v1/analytics/workload` reports at most this many queues: the most recently created ones.
 const MAX_QUEUES: usize = 1000;
 
-/// Responds with the current load of this process. Average, minimum and maximum are equal, because the response is
-/// based on a single measurement.
+/// Responds with this sidecar's use of CPU, memory and database connections. Each metric in the response has the same
+/// average, minimum and maximum, because it is measured only once.
 pub async fn system(context: Context) -> Response {
     let stat = |value: u64| json!({ "avg": value, "min": value, "max": value, "last": value });
     let (size, idle, _) = context.app.database.pool_status();
@@ -55,7 +55,7 @@ pub async fn system(context: Context) -> Response {
 }
 
 /// Responds with the past throughput and backlog that [`crate::background_tasks::record_counts`] has recorded. Every
-/// open web console polls this route, so the response is cached unless the request sets `from` or `to`.
+/// open web console polls the throughput history, so it is cached unless the request sets `from` or `to`.
 pub async fn history(context: Context) -> HandlerResult {
     let [queue, group, from, to] = ["queue", "group", "from", "to"].map(|name| context.text(name));
     if from.is_some() || to.is_some() {
@@ -123,7 +123,7 @@ pub async fn parked(context: Context) -> Response {
     ok(&activity.describe(json!({ "series": series, "replicas": replicas })))
 }
 
-/// Responds with zeros as the numbers of old messages that retention has deleted, because queen does not count them.
+/// Responds with retention statistics that are all zero, because queen does not count the old messages it deletes.
 pub async fn retention(context: Context) -> HandlerResult {
     group_by(&context)?;
     let totals = json!({

@@ -1,5 +1,5 @@
-//! Every route checks the token before the handler runs. These tests need no database, because unauthorized requests
-//! never reach it.
+//! Tests that every non-public route checks the client's token before its handler runs. These tests need no database,
+//! because unauthorized requests never reach it.
 
 use crate::auth::tests::required_levels::ROUTES;
 use crate::auth::tests::{SECRET, token};

@@ -14,7 +14,7 @@ const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1";
 
-/// Maximum size of a configure request, in bytes. Parsed JSON needs twelve times as much memory as its text.
+/// Maximum size of a configure request in bytes, kept low because parsed JSON needs 12 times the memory of its text.
 const MAX_BYTES: usize = 1 << 20;
 
 pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
@@ -23,7 +23,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
         return Err(Problem::bad_body(format!("the body has more than {MAX_BYTES} bytes")));
     }
     json_body::object(text, &["queue"])?;
-    // Even valid JSON can fail here, because serde_json limits the nesting depth and the check above does not.
+    // serde_json can refuse a body that `json_body::object` has accepted, because only serde_json limits the nesting.
     let mut body: Map<String, Value> = serde_json::from_str(text)
         .map_err(|error| Problem::bad_body(format!("not JSON at line {} column {}", error.line(), error.column())))?;
     let Some(queue) = body.get("queue").and_then(Value::as_str).map(str::to_owned) else {
@@ -39,8 +39,8 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
         }
     };
     let mut change = Change { options: options(&mut body)?, mode };
-    // Validate the queue options before PostgreSQL does, so that the response can name the invalid option in its own
-    // field.
+    // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
+    // JSON field `invalid`.
     change.apply(&QueueOptions::configured_default())?;
     if !context.caller.may_govern {
         change = without_governance(&context, &queue, change).await?;
@@ -81,7 +81,7 @@ struct Change {
 }
 
 impl Change {
-    /// Applies the change to `options`, or returns 400 with the name of an invalid option.
+    /// Returns a queue's `options` with this change applied, or returns 400 with the name of an invalid option.
     fn apply(&self, options: &QueueOptions) -> Result<QueueOptions, Problem> {
         let invalid = |error: OptionsError| {
             let body = json!({ "error": error.to_string(), "invalid": error.option() });
@@ -92,10 +92,10 @@ impl Change {
     }
 }
 
-/// Removes the admin-only queue options ([`GOVERNANCE_OPTIONS`]) from the request of a non-admin. A request may repeat
-/// the current value of an admin-only option, because clients written for the broker Queen MQ always send all options.
-/// A client that creates a queue may set every option except `deadLetterEffect`. Returns 403 if the request would
-/// change an admin-only option.
+/// Removes the admin-only queue options ([`GOVERNANCE_OPTIONS`]) from the request of a non-admin. A non-admin may send
+/// an admin-only option with its current value, because clients written for the broker Queen MQ always send all
+/// options. A non-admin who creates a queue may set every option except `deadLetterEffect`. Returns 403 if a non-admin
+/// tries to change an admin-only option of an existing queue.
 async fn without_governance(context: &Context, queue: &str, change: Change) -> Result<Change, Problem> {
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
         // Even on a new queue, only admins may set the option `deadLetterEffect`, because it names an SQL function that

@@ -25,10 +25,10 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; f
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// The version of queen and of the console's files. The console offers to reload itself when the sidecar's version
-/// changes.
+/// queen's version number, followed by a hash of the web console's files. The console offers to reload itself when the
+/// sidecar's version changes.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
-    // Hashing `index.html` covers the whole console, because it names each other file by its content hash.
+    // Hashing `index.html` covers the whole console, because it links to the other files by their content hashes.
     let mut hasher = DefaultHasher::new();
     shell().hash(&mut hasher);
     format!("{}-{:016x}", env!("CARGO_PKG_VERSION"), hasher.finish())

@@ -25,7 +25,7 @@ const SEEK_PREVIEW: Statement = "SELECT json_build_object('dryRun', true, 'parti
 
 /// Response header that marks a list as truncated, because a bare JSON array has no place for such a flag.
 const MORE: &str = "x-queen-more";
-/// Default value of the query parameter `minLagSeconds`.
+/// Default of the query parameter `minLagSeconds`: how far a consumer group must be behind to be listed as lagging.
 const MIN_LAG_SECONDS: f64 = 3600.0;
 
 pub async fn list(context: Context) -> HandlerResult {
@@ -77,7 +77,7 @@ enum Position {
     Time(String),
 }
 
-/// Reads the body of a seek request: the target position, if any, and the dry-run flag.
+/// Reads the body of a seek request: where to move the consumer group's cursors, if stated, and the dry-run flag.
 fn position(body: &Bytes) -> Result<(Option<Position>, bool), Problem> {
     let [end, time, dry_run] = json_body::optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
     let time = json_body::string(time, "timestamp")?.filter(|time| !time.is_empty());

@@ -57,7 +57,7 @@ impl Context {
         self.params.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
-    /// Returns a query parameter with its zero bytes replaced, because PostgreSQL refuses them.
+    /// Returns a query parameter with each NUL byte replaced by U+FFFD, because PostgreSQL refuses NUL in text.
     pub fn text(&self, name: &str) -> Option<String> {
         self.param(name).map(|text| text.replace('\0', "\u{fffd}"))
     }
@@ -82,13 +82,13 @@ impl Context {
         }
     }
 
-    /// Returns whether to hide sensitive payload fields from the caller, which is always so for read-only clients.
+    /// Returns whether to redact sensitive payload fields: always for read-only clients, and for others on request.
     pub fn is_redacted(&self) -> Result<bool, Problem> {
         Ok(!self.caller.may_change || self.flag("redacted")?.unwrap_or(false))
     }
 
-    /// Returns the query parameters `limit` and `offset`. Replaces invalid values with the defaults, for compatibility
-    /// with the broker Queen MQ.
+    /// Returns the query parameters `limit` and `offset`. Replaces an invalid `limit` or `offset` with its default, for
+    /// compatibility with the broker Queen MQ.
     pub fn page(&self, default_limit: i32) -> (i32, i32) {
         let number = |name| self.number::<i32>(name).ok().flatten().filter(|number| *number >= 0);
         (number("limit").unwrap_or(default_limit).min(MAX_PAGE), number("offset").unwrap_or(0))
@@ -103,7 +103,7 @@ impl Context {
         Ok(json(StatusCode::OK, self.list(statement, params).await?))
     }
 
-    /// Runs a query that returns a JSON list, or takes its result from the cache if the client allows it.
+    /// Runs a query that returns a JSON list, or uses a cached result if the request's `Cache-Control` allows it.
     pub async fn list(&self, statement: Statement, params: &[Param<'_>]) -> Result<String, CallError> {
         let tenant = self.caller.tenant;
         let query = async { self.app.database.query(tenant, statement, params).await.map(Some) };
@@ -117,7 +117,7 @@ impl Context {
         Ok(json(StatusCode::OK, found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, missing))?))
     }
 
-    /// Calls an SQL function that changes something, and returns its JSON. The audit log names the HTTP caller.
+    /// Calls an SQL function that changes data, with the HTTP caller as the audit log's actor, and returns its JSON.
     pub async fn change(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, CallError> {
         self.call(CallKind::Ordinary, statement, params).await
     }
@@ -130,7 +130,7 @@ impl Context {
         if result.is_empty() { Ok(Value::Null) } else { serde_json::from_str(&result).map_err(|_| CallError::Lost) }
     }
 
-    /// Runs a query, and parses its JSON. Always asks PostgreSQL, bypassing the sidecar's caches.
+    /// Runs a query in PostgreSQL, bypassing the sidecar's caches, and parses its JSON result.
     pub async fn read<T: DeserializeOwned>(&self, statement: Statement, params: &[Param<'_>]) -> Result<T, CallError> {
         let result = self.app.database.query(self.caller.tenant, statement, params).await?;
         serde_json::from_str(&result).map_err(|_| CallError::Lost)

@@ -17,8 +17,8 @@ pub fn range(context: &Context) -> (Option<String>, i32) {
 }
 
 /// Reads one page of a queue's partition list. The result's field `totals` counts the messages of the whole queue. If
-/// the partition list has several pages, `totals` comes from a cache, because counting can take seconds. Returns 404 if
-/// the queue does not exist.
+/// the partition list has several pages, the queue's message totals come from a cache, because counting can take
+/// seconds. Returns 404 if the queue does not exist.
 pub async fn page(context: &Context, statement: Statement, params: &[Option<String>]) -> Result<Value, Problem> {
     let (after, limit) = range(context);
     let with_range = |after: Option<String>, limit: i32| [params, &[after, Some(limit.to_string())]].concat();
@@ -35,8 +35,8 @@ pub async fn page(context: &Context, statement: Statement, params: &[Option<Stri
     Ok(page)
 }
 
-/// Adds up the same figure of several queues, for example their pending messages. `path` is the JSON pointer of the
-/// number to add up, for example `/messages/pending`.
+/// Adds up one statistic over several queues. `path` is the JSON pointer of the number to add up, for example
+/// `/messages/pending`.
 pub fn sum(queues: &[&Value], path: &str) -> i64 {
     queues.iter().filter_map(|queue| queue.pointer(path)?.as_i64()).sum()
 }

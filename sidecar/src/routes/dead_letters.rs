@@ -1,4 +1,4 @@
-//! `/api/v1/dlq/…`: routes for dead letters and the audit log, beyond those shared with the broker Queen MQ.
+//! `/api/v1/dlq/…`: the routes for dead letters and the audit log that the broker Queen MQ does not have.
 
 use super::context::{Context, HandlerResult, ok};
 use super::dlq::check_maintenance;
@@ -88,7 +88,7 @@ pub async fn repair(context: Context, Path(id): Path<String>, body: Bytes) -> Ha
     const KEYS: [&str; 4] = ["payload", "reason", "queue", "partition"];
     let text = json_body::text(&body)?;
     json_body::strict_object(&body, &KEYS)?;
-    // A JSON `null` is a valid payload, so refuse the repair only if the key `payload` is absent.
+    // A JSON `null` is a valid payload, so a dead letter's corrected payload is missing only if its JSON key is absent.
     if queen_core::payload::read_object(text, &["payload"]).is_ok_and(|[payload]| payload.is_none()) {
         return Err(Problem::bad_body("payload is missing (null is allowed)"));
     }

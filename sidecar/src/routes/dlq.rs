@@ -50,8 +50,8 @@ pub async fn replay(context: Context, Path(id): Path<String>, body: Bytes) -> Ha
     replay_record(&context, ids::parse(&id).ok_or_else(gone)?, [queue, partition]).await?.ok_or_else(gone)
 }
 
-/// Reads a replay's target queue and partition from the request body. By default, a message is replayed to its original
-/// queue and partition.
+/// Reads from the request body the queue and partition into which to replay a dead letter. By default, a message is
+/// replayed to its original queue and partition.
 fn destination(body: &Bytes) -> Result<[Option<String>; 2], String> {
     let fields = json_body::optional_object(body, &["queue", "partition"]).map_err(|p| p.text().to_owned())?;
     let name = |field, name| json_body::string(field, name).map_err(|p| p.text().to_owned());
@@ -104,7 +104,7 @@ pub async fn replay_record(
     }))))
 }
 
-/// Builds the response for a failed replay, which says whether the dead letter still exists.
+/// Builds the response for a failed attempt to replay a dead letter, saying whether the dead letter still exists.
 fn replay_failed(error: CallError) -> Problem {
     if matches!(error, CallError::NoConnection) {
         return error.into();

@@ -11,7 +11,7 @@ const EXTEND: Statement = "SELECT queen.renew_lease_json($1, $2)";
 const DEFAULT_SECONDS: i64 = 60;
 
 pub async fn extend(context: Context, Path(lease): Path<String>, body: Bytes) -> HandlerResult {
-    // If the request body is invalid, use `DEFAULT_SECONDS`, for compatibility with the broker Queen MQ.
+    // If the request body is invalid, renew the lease for `DEFAULT_SECONDS`, as the broker Queen MQ does.
     let [seconds] = json_body::optional_object(&body, &["seconds"]).unwrap_or_default();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or(DEFAULT_SECONDS);
     let seconds = seconds.clamp(1, MAX_LEASE_SECONDS.into()) as i32;

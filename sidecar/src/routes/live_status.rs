@@ -46,8 +46,8 @@ pub async fn now(context: Context, headers: HeaderMap) -> HandlerResult {
     Ok(([(ETAG, tag)], ok(&body)).into_response())
 }
 
-/// Returns whether the caller may approve a plan to replay dead letters. Approving a plan needs read-write access, and
-/// authors cannot approve their own plans.
+/// Returns whether the caller may approve a plan to replay dead letters. Approving a replay plan needs read-write
+/// access, and authors cannot approve their own plans.
 fn may_approve(context: &Context, plan: &Value) -> bool {
     let planner = plan["by"].as_str().unwrap_or_default();
     context.caller.may_change && context.caller.subject.as_deref().is_some_and(|name| !is_same_person(name, planner))

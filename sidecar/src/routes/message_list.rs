@@ -20,8 +20,7 @@ pub struct MessageList {
     pub offset: i64,
     /// The ids of the partitions whose messages are listed.
     pub partitions: Option<Vec<String>>,
-    /// If set, only the messages at these offsets are listed. Each offset belongs to the partition at the same index in
-    /// `partitions`.
+    /// If set, selects individual messages: for each `i`, the message at `offsets[i]` in the partition `partitions[i]`.
     pub offsets: Option<Vec<i64>>,
     pub after: Option<String>,
 }

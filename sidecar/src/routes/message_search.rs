@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const SEARCH: Statement = "SELECT json_build_object('partitionIds', s.partition_ids, 'offsets', s.offsets, 'next', s.next, \
      'searched', json_build_object('messages', s.searched, 'back', s.back, 'complete', s.next IS NULL))::text \
      FROM queen.search_messages($1::text::jsonpath, $2, $3, $4::text::timestamptz, $5::text::timestamptz, $6, $7, $8, redacted => $9) s";
-/// Finds a queue's new messages. `milliseconds` is the query's execution time inside PostgreSQL.
+/// Finds a queue's new messages. The JSON field `milliseconds` is the query's execution time inside PostgreSQL.
 const TAIL: Statement = "SELECT json_build_object('partitionIds', t.partition_ids, 'offsets', t.offsets, 'next', t.next, 'skipped', t.skipped, \
          'milliseconds', (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000)::int)::text \
      FROM queen.tail_messages($1, $2, $3, $4) t";
@@ -29,7 +29,7 @@ const FIND: Statement = "SELECT json_build_object('complete', f.complete, 'messa
 const LIFE: Statement = "SELECT l::text FROM queen.message_life($1, $2, $3) l WHERE l IS NOT NULL";
 
 const RECORD_REVEAL: Statement = "SELECT queen.record_reveal($1, $2)::text";
-/// Returns the payload byte for byte, or as a JSON string if it could not be decrypted.
+/// Returns a message's payload byte for byte or, if decryption fails, the encrypted payload as a JSON string.
 const PAYLOAD: Statement = r#"
     SELECT '{"payload":' || CASE WHEN m.is_encrypted THEN to_json(m.payload_text)::text ELSE m.payload_text END || '}'
       FROM queen.messages_at(ARRAY[$1], ARRAY[$2], jsonb_payload => false) m"#;
@@ -59,7 +59,7 @@ impl Found {
         let (partitions, offsets) = (Some(self.partition_ids), Some(self.offsets));
         let list = MessageList { queue, limit, partitions, offsets, ..MessageList::default() };
         let mut body = list.query(context).await?;
-        // Add the other fields to the JSON as text, because parsing and rewriting it could alter message payloads.
+        // Append the fields in `self.rest` to the response as text, because parsing its JSON could alter payloads.
         body.pop();
         body.push(',');
         body.push_str(&Value::Object(self.rest).to_string()[1..]);
@@ -67,7 +67,7 @@ impl Found {
     }
 }
 
-/// Responds with the newest messages that match `condition`.
+/// Responds with the newest messages that match the SQL/JSON path expression `condition`.
 pub async fn search(
     context: &Context,
     condition: &str,

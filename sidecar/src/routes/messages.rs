@@ -54,7 +54,7 @@ pub async fn list(context: Context) -> HandlerResult {
 }
 
 /// Returns the most recently written partitions, so that listing messages need not read every partition. Returns
-/// `None`, meaning all partitions, if there are fewer than [`MAX_PARTITIONS`].
+/// `None`, meaning all partitions, if fewer than [`MAX_PARTITIONS`] partitions are found.
 async fn last_written(context: &Context, queue: Option<String>) -> Result<Option<Vec<String>>, CallError> {
     let sample = context.sample(LAST_WRITTEN, &[queue]).await?;
     let written = sample.result.as_array().filter(|written| written.len() >= MAX_PARTITIONS);

@@ -112,7 +112,7 @@ async fn write_values(app: &Shared, text: &mut Exposition) {
 
 type Metric<Source, Number> = (&'static str, &'static str, fn(&Source) -> Number);
 
-/// Writes the metrics of database calls for each kind of request.
+/// Writes the number, size and duration of database calls, separately for pushes, pops and acks.
 fn write_calls(app: &App, text: &mut Exposition) {
     let [push, pop, ack] = &app.metrics.operations;
     let operations = [(("op", "push"), push), (("op", "pop"), pop), (("op", "ack"), ack)];

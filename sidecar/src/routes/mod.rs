@@ -49,7 +49,7 @@ pub fn router(app: Shared) -> Router {
         .layer(DefaultBodyLimit::disable())
         .layer(axum::middleware::from_fn_with_state(app.clone(), request::handle))
         .with_state(app);
-    // The middleware for 405 responses wraps the whole router, because axum adds `Allow` after per-route middleware.
+    // `explain_wrong_method` wraps the whole router to see the `Allow` header, which axum adds after route middleware.
     Router::new().fallback_service(served).layer(axum::middleware::map_response(request::explain_wrong_method))
 }
 
@@ -66,7 +66,7 @@ fn messaging() -> Router<Shared> {
         .route("/api/v1/transaction", post(transaction::transaction))
         .route("/api/v1/timers", post(timers::apply))
         .route("/api/v1/timers/{queue}", get(timers::list_or_count))
-        // The key of a scheduled message can contain slashes.
+        // `timerKey` is a wildcard parameter, because the key that identifies a scheduled message can contain slashes.
         .route("/api/v1/timers/{queue}/{*timerKey}", get(timers::find).delete(timers::cancel))
         .route("/api/v1/traces", post(traces::record))
         .route("/api/v1/traces/names", get(traces::names))

@@ -23,7 +23,7 @@ fn router() -> Router {
     crate::routes::router(crate::state::App::new(Settings::parse_from(arguments).config).unwrap())
 }
 
-/// Returns the documented methods of each path.
+/// Returns the HTTP methods that the OpenAPI document lists for each path.
 fn documented() -> BTreeMap<String, BTreeSet<String>> {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let paths = document["paths"].as_object().unwrap();
@@ -40,7 +40,7 @@ fn concrete(path: &str) -> String {
     path.split('/').map(|part| if part.starts_with('{') { "x" } else { part }).collect::<Vec<_>>().join("/")
 }
 
-/// Sends an unsupported OPTIONS request, because the 405 response lists the route's methods.
+/// Returns a route's HTTP methods except HEAD, as listed in its 405 response to an OPTIONS request.
 async fn allowed(router: &Router, path: &str) -> Option<BTreeSet<String>> {
     let request = Request::builder().method(Method::OPTIONS).uri(concrete(path)).body(Body::empty()).unwrap();
     let answer = router.clone().oneshot(request).await.unwrap();

@@ -18,7 +18,7 @@ const DEFAULT_BATCH: i32 = 200;
 /// Maximum number of messages in a pop, so that one consumer cannot lease a huge backlog.
 const MAX_BATCH: i32 = 100_000;
 const MAX_PARTITIONS: i32 = 1000;
-/// Maximum duration of a lease that a client can request: 12 hours. Leases can be extended later.
+/// Maximum lease duration that a client can request in one pop or lease extension: 12 hours.
 pub const MAX_LEASE_SECONDS: i32 = 12 * 60 * 60;
 /// Delay before answering a long poll while pops are paused for maintenance, so that clients do not retry in a tight
 /// loop.
@@ -79,7 +79,7 @@ fn paused(conflation: Option<bool>) -> Response {
     }
 }
 
-/// Returns the queues or the partition to pop from. `path` is `[]`, `[queue]` or `[queue, partition]`.
+/// Returns the queues or the partition to pop from. The URL parameters are `[]`, `[queue]` or `[queue, partition]`.
 fn target(context: &Context, path: Vec<String>) -> Result<Target, Problem> {
     let mut path = path.into_iter();
     let Some(queue) = path.next() else {
@@ -108,7 +108,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
     }
     let batch = context.number("batch")?.unwrap_or(DEFAULT_BATCH).clamp(1, MAX_BATCH);
     let partitions = match context.number::<i32>("partitions")? {
-        // If the query parameter `partitions` is below 1, pop from as many partitions as allowed.
+        // If the query parameter `partitions` is below 1, pop from up to `MAX_PARTITIONS` partitions.
         Some(n) if n < 1 => MAX_PARTITIONS,
         Some(n) => n.min(MAX_PARTITIONS),
         None if conflation == Some(true) => batch.clamp(1, 64),

@@ -64,7 +64,7 @@ fn check(item: &PushItem<'_>) -> Result<(), NameError> {
 
 fn bad_name(index: usize, error: &NameError) -> Problem {
     Problem::bad_body(match error {
-        // Keep this error text, for compatibility with the broker Queen MQ.
+        // Do not reword the error for an overlong `transactionId`, for compatibility with the broker Queen MQ.
         NameError::TransactionIdTooLong { .. } => {
             format!("transactionId of item {index} exceeds the 65535-byte limit")
         }

@@ -14,7 +14,7 @@ use serde_json::{Value, json as value};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Timeout for the user-defined SQL functions that describe what a replay means for the business.
+/// Timeout for the user-defined SQL functions (queue option `deadLetterEffect`) that summarise a planned replay.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum page size when listing the dead letters that are selected for a replay.
 const MAX_RECORDS: i32 = 500;
@@ -62,9 +62,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     Ok(json(status, plan.to_string()))
 }
 
-/// Describes what replaying a plan's dead letters means for the business, by calling the user-defined SQL function that
-/// each queue names in its option `deadLetterEffect`. Returns null if no queue in the plan has this option set. Errors
-/// and timeouts become part of the result, so that a user's faulty function cannot break the preview of a replay.
+/// Summarises the dead letters of a planned replay, by calling the user-defined SQL function that each queue names in
+/// its option `deadLetterEffect`. Returns JSON `null` if no queue in the replay plan sets `deadLetterEffect`. If a
+/// user-defined function fails or times out, returns the error as JSON, so that the replay's preview still works.
 async fn effect(context: &Context, body: &str) -> Value {
     let params: [Param<'_>; 1] = [&body];
     let call = Call::new(CallKind::Expensive, context.caller.tenant, EFFECT, &params);

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 const ERRORS: Statement = include_str!("../../sql/dlq_errors.sql");
 
-/// Returns whether a queue passes a filter: each JSON field named in `keys` must equal its counterpart in `wanted`,
-/// unless that is `None`.
+/// Returns whether a queue passes a filter: for each `i` where `wanted[i]` is set, the queue's JSON field `keys[i]`
+/// must equal `wanted[i]`.
 fn has_values<const N: usize>(queue: &Value, keys: [&str; N], wanted: &[Option<String>; N]) -> bool {
     keys.iter().zip(wanted).all(|(key, wanted)| wanted.as_ref().is_none_or(|wanted| queue[*key] == *wanted))
 }

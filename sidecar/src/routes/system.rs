@@ -12,7 +12,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use serde_json::json as value;
 
-/// Returns the state of the push buffer.
+/// Returns the state of the push buffer, which keeps pushed messages on disk during maintenance.
 pub async fn buffer_status(app: &Shared) -> BufferStatus {
     let app = app.clone();
     tokio::task::spawn_blocking(move || app.maintenance.status()).await.unwrap_or_default()
@@ -101,7 +101,7 @@ async fn turn(app: &Shared, switch: Switch, body: &Bytes) -> Result<bool, Proble
 }
 
 /// Responds that this sidecar shares no state with other sidecars. Sidecars coordinate only through PostgreSQL, so the
-/// route exists just for compatibility with the broker Queen MQ.
+/// `shared-state` routes exist just for compatibility with the broker Queen MQ.
 pub async fn shared_state(State(app): State<Shared>, reason: &'static str) -> Response {
     ok(&value!({
         "enabled": false,
@@ -118,8 +118,8 @@ pub async fn notify(context: Context, body: Bytes) -> HandlerResult {
     Ok(ok(&value!({ "status": "ok" })))
 }
 
-/// The roles of clients, most powerful first, each with a route that requires the role and the access levels it grants.
-/// [`me`] finds a caller's role by checking which of these routes the caller's token may use.
+/// The roles of clients, most powerful first, as (name, method and path of a route that needs the role, access levels).
+/// The handler of `/auth/me` finds a caller's role by checking the caller's token against one route per role.
 const ROLES: [(&str, Method, &str, &[&str]); 4] = [
     ("admin", Method::GET, "/api/v1/system/maintenance", &["read-only", "read-write", "admin"]),
     ("read-write", Method::POST, "/api/v1/ack", &["read-only", "read-write"]),
@@ -128,7 +128,7 @@ const ROLES: [(&str, Method, &str, &[&str]); 4] = [
 ];
 
 /// Returns the name and the rights of the caller. Checks the caller's token here, because the middleware does not
-/// authenticate requests to this public route.
+/// authenticate requests to the public route `/auth/me`.
 pub async fn me(context: Context, headers: HeaderMap) -> Response {
     let app = &context.app;
     for (role, method, path, levels) in ROLES {

@@ -1,4 +1,4 @@
-//! `/api/v1/traces…`: stores and lists the traces of messages.
+//! `/api/v1/traces…`: stores and lists traces, which are notes that consumers attach to messages.
 
 use super::ack::QUEUE_MODE;
 use super::context::{Context, HandlerResult, json};

@@ -33,8 +33,8 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
     }
 }
 
-/// Returns an error if a list in the request has too many elements. The sidecar leaves most validation of a transaction
-/// request to PostgreSQL.
+/// Returns an error if the request's list `operations` or `requiredLeases` has too many elements. The sidecar leaves
+/// most validation of a transaction request to PostgreSQL.
 fn check_lengths(text: &str) -> Result<(), Problem> {
     const LISTS: [&str; 2] = ["operations", "requiredLeases"];
     if text.trim_start().starts_with('[') {

@@ -113,7 +113,7 @@ async fn unknown_key_is_fetched_once_but_not_for_every_request() {
     for _ in 0..50 {
         assert_eq!(push(&auth, &rsa(Some("made up"))).await, refused(401, "Unknown key ID"));
     }
-    // Allow several key fetches, because the test may run slowly, but not one fetch per request.
+    // The sidecar must not fetch the keys for each request, but may do so every few seconds if the test runs slowly.
     assert!(publisher.asked.load(SeqCst) - before < 25);
 }
 

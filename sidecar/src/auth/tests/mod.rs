@@ -60,7 +60,7 @@ fn admin() -> Value {
     json!({ "sub": "alice", "role": "admin" })
 }
 
-/// Authorizes a push that has the given `Authorization` header.
+/// Checks whether a push request with the given `Authorization` header is allowed.
 async fn push(auth: &Auth, authorization: &str) -> Result<Identity, Problem> {
     let mut headers = HeaderMap::new();
     headers.insert(header::AUTHORIZATION, HeaderValue::from_bytes(authorization.as_bytes()).unwrap());

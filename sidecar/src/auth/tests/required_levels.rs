@@ -4,8 +4,8 @@ use crate::auth::Level::{self, Admin, Public, ReadOnly, ReadWrite, WriteOnly};
 use crate::auth::required_level;
 use axum::http::Method;
 
-/// Method, path and required access right of each HTTP route. In the paths, `q`, `g`, `p`, `t`, `k` and `i` stand for
-/// parameters.
+/// Method, path and required access right of each HTTP route. The path segments `q`, `g`, `p`, `t`, `k` and `i` are
+/// sample values of path parameters, such as a queue name.
 pub const ROUTES: &[(&str, &str, Level)] = &[
     ("POST", "/api/v1/push", WriteOnly),
     ("GET", "/api/v1/pop", ReadWrite),

@@ -79,7 +79,7 @@ async fn times_are_checked_with_the_clock_skew() {
         ("nbf", now + 0.5 * 600.0, None),
         ("iat", now + 1200.0, Some("Token issued in the future")),
         ("iat", now + 0.5 * 600.0, None),
-        // The times in a token may be negative or very large numbers.
+        // The sidecar must also handle negative and very large timestamps in the claims `exp` and `nbf`.
         ("exp", -1.0, Some("Token has expired")),
         ("nbf", 1e300, Some("Token not yet valid")),
     ] {
