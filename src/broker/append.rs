@@ -384,7 +384,8 @@ impl Writer<'_> {
         // no other partition, because those sessions cannot cancel a push once they have handed it over.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Lock queen's tables first, because sessions cannot cancel their pushes once this one has taken them over.
+            // Lock the append's tables first, because sessions cannot cancel their pushes once this one has taken them
+            // over.
             tables.lock_for_append();
             append_offers::take(partition.pid)
         } else {

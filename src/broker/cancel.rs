@@ -27,7 +27,7 @@ pub enum CancelResult {
     Running,
     /// A transaction that is still open has popped the message, so [`cancel`] has changed nothing.
     InOpenTransaction,
-    /// The consumer group has already completed the message, or the message has failed for the last time.
+    /// The consumer group has already completed or skipped the message, or the message has failed for the last time.
     Done,
     Unknown,
 }

@@ -473,7 +473,7 @@ impl Search<'_> {
     }
 
     /// Returns the consumer group of this pop. If necessary, creates the group, and enables it to pop without naming a
-    /// partition. Returns `None` while another transaction is creating or changing the consumer group.
+    /// partition. Returns `None` if that is necessary, but another transaction has locked the group.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -518,7 +518,8 @@ impl Search<'_> {
     /// group, the group's other consumers would get no messages until the client commits.
     ///
     /// Returns `None` if this transaction must subscribe the group itself, for example because no background worker is
-    /// available. Starts no worker and returns `None` outside a `BEGIN` block, because the pop then commits at once.
+    /// available. Starts no worker and returns `None` outside a `BEGIN` block, because the pop then usually commits
+    /// soon.
     fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
         if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
             return None;

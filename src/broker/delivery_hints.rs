@@ -266,7 +266,7 @@ pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
 /// one delivery hint. Rounding up a hint's due time can delay a redelivery by up to 100 milliseconds.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
 
-/// Writes a delivery hint for messages of a parallel partition that can be redelivered at `time`.
+/// Ensures that a delivery hint exists for messages of a parallel partition that can be redelivered at `time`.
 pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
     if delivery_hint::find(tables, gid, time, pid).is_none() {

@@ -47,8 +47,8 @@ pub fn drop_group(
     Ok(drop_locked(tables, &groups, remains))
 }
 
-/// Deletes the progress of `groups`, which have the same name but belong to different queues. The caller has called
-/// [`subscription::lock_group`] for each group.
+/// Deletes the progress and delivery hints of `groups`, which have the same name but belong to different queues. The
+/// caller has called [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
     // To avoid deadlocks with acknowledgments, lock the cursors of ordered partitions before those of parallel ones.
     let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);

@@ -17,7 +17,7 @@ use std::rc::Rc;
 /// Maximum number of queues to which one pop subscribes a new group, because each subscription takes two locks, and
 /// PostgreSQL's lock table is small.
 const MAX_FIRST_CONTACTS: usize = 500;
-/// Maximum number of subscriptions that a backend caches, except if a single pop needs more.
+/// Maximum number of pairs of a queue and a group that a backend caches, unless one pop matches more queues.
 const MAX_CACHED: usize = 20_000;
 
 /// The queues that match a pop's namespace and task, each with the pop's consumer group, sorted by group id.

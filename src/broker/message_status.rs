@@ -37,8 +37,8 @@ pub struct PartitionProgress<'t> {
     tables: &'t Tables,
     partition_id: u128,
     pub has_dead_letters: bool,
-    /// The offset up to which all groups have processed the partition, apart from the ranges in the field `unsettled`,
-    /// or -1 if a group is still at the partition's beginning.
+    /// The offset up to which messages are [`MessageStatus::Completed`] or dead letters, apart from the ranges in the
+    /// field `unsettled`, or -1 if there is no such offset.
     completed: i64,
     /// For each lease: the offset before its first message, and the offset of its last message.
     leased: Vec<(i64, i64)>,

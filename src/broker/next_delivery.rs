@@ -164,8 +164,8 @@ const RECHECK: i64 = 1_000_000;
 /// A partition is busy while another transaction moves the group's position, or changes messages due for redelivery.
 const IN_USE_RECHECK: i64 = 50_000;
 
-/// Returns when a waiting consumer should pop, ignoring messages that other consumers are processing. A delivery hint
-/// (a row that points pops to a partition) does not prove that messages are available, because it stays during a lease.
+/// Corrects the next delivery time `next` if it is due, but other consumers hold all the messages. A delivery hint (a
+/// row that points pops to a partition) does not prove that messages are available, because it stays during a lease.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {

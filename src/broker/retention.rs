@@ -110,8 +110,8 @@ fn passed_by_all(
     Ok(lowest)
 }
 
-/// Returns the lowest offset, if any, of a message whose lease or retry delay ends later than the argument `since`.
-/// Considers only groups whose consumers process the partition in parallel.
+/// Returns the lowest offset, if any, of a message whose lease or retry delay ends later than the argument `since`, or
+/// whose pop is uncommitted. Considers only groups whose consumers process the partition in parallel.
 fn first_in_use(
     tables: &Tables,
     queue: &Queue,

@@ -55,8 +55,9 @@ pub fn original(
         };
         let mut all = search(false)?;
         let is_started = |all: &[Progress]| all.iter().any(|&one| one != Progress::Waiting);
-        // Keep consumers from popping the original message until the transaction that pushes a duplicate commits,
-        // because the duplicate is dropped, so the original's consumer must see the data that this transaction wrote.
+        // If the original message is still undelivered, keep consumers from popping it until the transaction that
+        // pushes a duplicate commits, because the duplicate is dropped, so the original's consumer must see the data
+        // that this transaction wrote.
         if until == UniqueUntil::Started && caller == (Caller::Append { commits: true }) && !is_started(&all) {
             all = search(true)?;
         }

@@ -12,7 +12,7 @@ const QUEEN_LOCK_CLASS: u16 = 0x5145;
 
 /// The object or task that a lock protects.
 pub enum Creation {
-    /// The right to create or drop a queue, which is identified by the hash of its tenant and name.
+    /// The right to create, configure or drop a queue, which is identified by the hash of its tenant and name.
     Queue(u64),
     /// Keeps a queue from being dropped while one of its partitions is created: the creating transaction takes this
     /// lock in shared mode, and the dropping transaction in exclusive mode.

@@ -38,7 +38,8 @@ const MAX_OFFERED_BYTES: usize = 4048;
 /// Maximum number of messages that one session can store for another.
 const MAX_OFFERED_MESSAGES: usize = 16;
 const MAX_OFFERS_PER_APPEND: usize = 128;
-/// How long a session waits for another session to store its messages before it falls back to storing them itself.
+/// How long a session waits for another session to store its messages before it falls back to storing them itself, in
+/// milliseconds. The timeout no longer applies once another session has taken the messages.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;

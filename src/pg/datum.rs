@@ -161,8 +161,8 @@ fn varlena(bytes: &[u8]) -> Datum {
 fn parse_jsonb(text: &str) -> Option<Datum> {
     let c = std::ffi::CString::new(text).ok()?;
     pgrx::PgTryBuilder::new(|| {
-        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` writes to no table, so its errors
-        // can be caught without a subtransaction.
+        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` changes no data, so its errors can
+        // be caught without a subtransaction.
         unsafe { pgrx::direct_function_call_as_datum(pg_sys::jsonb_in, &[Some(Datum::from(c.as_ptr()))]) }
     })
     .catch_others(|cause| match &cause {

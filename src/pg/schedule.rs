@@ -100,7 +100,7 @@ pub fn announce_worker(database: Oid) {
     }
 }
 
-/// Returns whether the launcher of background workers has started, which requires `shared_preload_libraries`.
+/// Returns whether the launcher of background workers has started, which requires queen in `shared_preload_libraries`.
 pub fn has_launcher() -> bool {
     shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
 }

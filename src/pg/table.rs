@@ -109,8 +109,9 @@ impl Table {
         }
     }
 
-    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false` if
-    /// a row with the same unique key exists, even one that another transaction is still inserting or deleting.
+    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false`
+    /// and leaves no new row if a row with the same unique key exists, even one that another transaction is still
+    /// inserting or deleting.
     pub fn insert_new(&self, row: &[Value<'_>]) -> bool {
         let (mut tid, new) = self.put(row, Insertion::IfUnique(self.index(0)));
         if !new {
@@ -293,8 +294,8 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
-    /// it holds its partition's lock.
+    /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push after
+    /// it has taken over the messages of other sessions.
     pub fn lock_for_append(&self) {
         for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
             written.borrow().writer();

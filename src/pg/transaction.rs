@@ -119,7 +119,8 @@ pub fn note_append(pid: i64) {
     });
 }
 
-/// Records that this transaction has appended the messages of waiting pushes, so that it notifies them when it ends.
+/// Records that this transaction has appended the messages of one waiting session, so that it notifies that session
+/// when it ends.
 pub fn note_append_for(written: append_offers::Written) {
     with(|s| s.written.push(written));
 }
@@ -260,7 +261,8 @@ pub fn register(callbacks: &'static Callbacks) {
              a commit; put queen first"
         );
     }
-    // SAFETY: `callbacks` is never freed, and the registered functions run fallible code inside `guarded()`.
+    // SAFETY: neither `callbacks` nor the registered functions are ever freed, and callbacks that can return an error
+    // run inside `guarded()`.
     unsafe {
         pg_sys::RegisterXactCallback(Some(on_transaction), callbacks);
         pg_sys::RegisterSubXactCallback(Some(on_subtransaction), callbacks);

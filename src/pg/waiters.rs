@@ -227,7 +227,8 @@ impl Waiter {
         }
     }
 
-    /// Returns whether another consumer has left messages in the queue and woken this one since [`Waiter::arm`] ran.
+    /// Returns whether another consumer, which may have left messages in the queue, has woken this one since
+    /// [`Waiter::arm`] ran.
     pub fn was_woken_by_consumer(&self) -> bool {
         let flags = shared().filter(|_| self.is_registered).map_or(0, |s| entries(s)[my_slot()].consumers.load(SeqCst));
         flags & WOKEN_BY_CONSUMER != 0
@@ -286,7 +287,7 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 
 /// Sleeps while another consumer of the group delays its pop ([`gather`]), but not past the time `end`. If two
 /// consumers of a group waited for messages to accumulate at the same time, each would get only half of them. Stops
-/// sleeping and returns `true` if another consumer's pop leaves messages in the queue and wakes the caller.
+/// sleeping and returns `true` if another consumer wakes the caller because messages may be left in the queue.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {

@@ -71,8 +71,9 @@ impl Cursor {
         self.lease.as_ref().filter(|l| l.expires_at > self.lease_clock(now))
     }
 
-    /// Returns the time to use as "now" when checking whether the lease has expired. A lease cannot expire during the
-    /// transaction that created or renewed it, because no other consumer can lock the group's cursor meanwhile.
+    /// Returns the time to use as "now" when checking whether the lease has expired. If this transaction has created or
+    /// renewed the lease, the returned time is always before the lease's end, because no other consumer can lock the
+    /// group's cursor meanwhile.
     pub fn lease_clock(&self, now: i64) -> i64 {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
@@ -86,8 +87,8 @@ impl Cursor {
         OWN_LEASES.with_borrow(|own| own.contains(&(self.gid, self.pid, lease.id)))
     }
 
-    /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. Pops that search
-    /// the whole queue check a partition again no later than the end of its lease or retry pause.
+    /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. A registered group
+    /// has a delivery hint for this partition that is due no later than the returned time.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -345,7 +346,8 @@ pub fn cancel_creation(gid: i64, pid: i64) {
     unlock(Creation::Cursor(gid, pid));
 }
 
-/// Returns the group id and partition id of each cursor that may hold `lease`, in the order in which to lock them. The
+/// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
+/// them. The
 /// caller must lock each returned cursor and check that it still holds the lease.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease));

@@ -182,12 +182,12 @@ pub fn forget_scan_starts() {
     FIRST_LEASE.set((0, 0));
 }
 
-/// The messages of a partition that can be redelivered now.
+/// The messages of a parallel partition that can be redelivered now.
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
-    /// Whether more messages may be due for redelivery, because [`due()`] hit its row limit or skipped uncommitted
-    /// rows.
+    /// Whether more messages may be due for redelivery, because [`due()`] hit its row limit or skipped rows that open
+    /// transactions are inserting or deleting.
     pub more: bool,
 }
 

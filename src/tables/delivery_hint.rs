@@ -15,7 +15,7 @@ use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// Maximum time, in microseconds, by which the insertion of a delivery hint may lag behind the hint's due time.
+/// Maximum time, in microseconds, by which a new delivery hint may be overdue when other sessions can first see it.
 const MAX_WRITE_DELAY: i64 = 100_000;
 /// Minimum time between two scans of all of a group's hints, in microseconds. If scanning all hints is slow, a backend
 /// does so less often, to spend at most 5% of its time on it.
@@ -259,12 +259,12 @@ pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
         .collect()
 }
 
-/// Returns the lowest group id from `gid` on that has a delivery hint, or `i64::MAX` if there is none, so that the
+/// Returns the lowest group id from `gid` on that may have a delivery hint, or `i64::MAX` if there is none, so that the
 /// caller can skip groups without messages. The argument `candidates` is the number of groups that the caller would
 /// have to check one by one without this function.
 ///
 /// Scanning the index of delivery hints can be slow while an old snapshot blocks VACUUM. After two consecutive slow
-/// index scans, this function stops scanning for some time, and reports that every group may have messages.
+/// index scans, this function stops scanning for some time, and returns `gid` instead.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();

@@ -66,7 +66,8 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     }
 }
 
-/// Returns the newest version of the consumer group's cursor, or `None` if the group has not read this partition yet.
+/// Returns the newest version of the consumer group's cursor, or `None` if the group has not read this partition in
+/// parallel yet.
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, |row| {
@@ -194,7 +195,8 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction is blocking the group's pops ([`lock_alone`]) to change the group's cursors.
+/// Returns whether another transaction is blocking the group's pops in parallel partitions ([`lock_alone`]) to change
+/// the group's cursors.
 pub fn is_being_moved(gid: i64) -> bool {
     let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
     if is_free {

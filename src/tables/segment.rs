@@ -35,7 +35,7 @@ impl Stored {
         self.parse()?.decompress().map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
 
-    /// Returns the message with index `i` of a decompressed segment.
+    /// Returns the message with index `i` of this segment. `opened` must be the result of its [`Stored::open`].
     pub fn frame_of<'o>(&self, opened: &'o DecompressedSegment<'_>, i: usize) -> Result<Frame<'o>> {
         opened.frame(i).map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }

@@ -44,12 +44,12 @@ pub struct Subscription {
     pub gid: i64,
     pub qid: i64,
     pub name: String,
-    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
-    /// let queen choose the partition need delivery hints, which tell pops where to find messages.
+    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only registered
+    /// groups get delivery hints, which tell pops where to find messages.
     pub registered: bool,
     pub start_at: i64,
     /// Whether the group gets only the newest message of each partition. Conflation cannot be turned on or off once the
-    /// group has popped without naming a partition.
+    /// group is registered.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -169,7 +169,8 @@ pub struct NewSubscription {
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
 ///
 /// With `Start::New`, the time from which the group receives messages is read from the clock after the group's row is
-/// inserted, so that every push after that time sees the group and notifies it.
+/// inserted, so that every push after that time sees the group. A push that missed the group would write no delivery
+/// hint, and pops would miss its message.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");

@@ -114,7 +114,8 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
 }
 
 /// Deletes a scheduled message, and returns its transaction id (deduplication key). Returns `None` if the timer does
-/// not exist, or if the argument `only` is set and differs from the message's transaction id. If a running transaction
+/// not exist, or if the argument `only` is set and differs from the `transaction_id` of the timer's message. If a
+/// running transaction
 /// has changed or deleted the scheduled message, waits until that transaction ends.
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(

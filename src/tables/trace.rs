@@ -94,7 +94,7 @@ pub fn of_name(tenant: u128, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
     )
 }
 
-/// Returns the names that consumers have given to traces, most recently used first.
+/// Returns the names that consumers have given to traces (their notes on messages), most recently used first.
 pub fn names(tenant: u128, only: Option<&str>, limit: i32, skip: i32) -> Vec<Name> {
     let statement = "
         WITH RECURSIVE leap (name) AS (

@@ -76,7 +76,8 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
     Ok(json(status, serde_json::to_string(results).map_err(|_| CallError::Lost)?))
 }
 
-/// Buffers pushed messages on disk during maintenance. Gives each message a deduplication key (`transaction_id`), so
+/// Buffers pushed messages on disk while the sidecar is in maintenance mode. Gives each message a deduplication key
+/// (`transaction_id`), so
 /// that the database stores it only once, even if the sidecar sends it twice.
 async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();

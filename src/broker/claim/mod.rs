@@ -169,8 +169,8 @@ pub fn claim(
 }
 
 /// Moves a group's cursor past the messages that retention has deleted, and returns whether it wrote the cursor. Call
-/// this function before deleting the partition's delivery hint. A push writes a delivery hint only for groups whose
-/// cursor is at the partition's end, so a group whose cursor lags would miss a concurrent push.
+/// this function before deleting the partition's delivery hint. A concurrent push that sees the old cursor assumes that
+/// the hint still exists, so pops would miss its messages.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
     // If retention has deleted messages, also write a consumer group's cursor that exists only in memory so far.

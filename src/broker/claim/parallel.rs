@@ -223,8 +223,8 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Move the group's cursor past messages that retention has deleted. A push writes a delivery hint only
-                // for groups that have caught up, so a group whose cursor stayed behind would miss new messages.
+                // Move the group's cursor past messages that retention has deleted. A push may write no delivery hint
+                // for a group that has not caught up, so a group whose cursor stayed behind could miss new messages.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
             // If the new messages are corrupt, still return the redeliveries, and let the next pop report the error.

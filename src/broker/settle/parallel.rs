@@ -143,7 +143,8 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>
 }
 
 impl Consumer<'_> {
-    /// Applies the acknowledgment of one message, whose row in the table `delivery` the caller must delete.
+    /// Applies the acknowledgment of one message. The caller must remove that message from its `delivery` row, and keep
+    /// the row's unacknowledged messages.
     fn settle_one(
         &self,
         delivery: &Delivery,
