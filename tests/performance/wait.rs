@@ -56,10 +56,10 @@ impl Group {
     }
 }
 
-async fn compare(name: &str, sql: &str) {
+async fn compare(name: &str, limit: f64, sql: &str) {
     let (none, many) = (Group::open(0).await, Group::open(DEAD_HINTS).await);
     let mut report = Report::default();
-    report.compare(name, 1.5, &none, &many, async |group: &Group| group.call_cost(sql).await).await;
+    report.compare(name, limit, &none, &many, async |group: &Group| group.call_cost(sql).await).await;
     for group in [none, many] {
         group.holder.run("COMMIT").await;
     }
@@ -68,12 +68,13 @@ async fn compare(name: &str, sql: &str) {
 
 #[tokio::test]
 async fn wait_costs_the_same_with_0_and_100_000_dead_hints() {
-    compare("wait/dead hints", "CALL queen.wait('orders', 'billing', 0)").await;
+    compare("wait/dead hints", 1.5, "CALL queen.wait('orders', 'billing', 0)").await;
 }
 
 #[tokio::test]
 async fn due_json_costs_the_same_with_0_and_100_000_dead_hints() {
-    compare("due_json/dead hints", "SELECT queen.due_json('[[\"orders\", \"billing\"]]')").await;
+    // The call needs only three accesses, and the deeper index adds two.
+    compare("due_json/dead hints", 2.0, "SELECT queen.due_json('[[\"orders\", \"billing\"]]')").await;
 }
 
 #[tokio::test]
