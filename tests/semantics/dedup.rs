@@ -237,6 +237,5 @@ async fn the_id_of_a_message_removed_by_retention_can_be_used_again() {
     db.age("q", 11).await;
     db.run("SELECT queen.maintain()").await;
     assert_eq!(db.rows(PUSH_A).await, "queued");
-    let rows = db.rows("SELECT count(*) FROM queen.transaction_id").await;
-    assert_eq!(rows, "1", "retention removed the old id with its segment");
+    assert_eq!(db.offsets_listed_for("a").await, "1", "retention removed the old id with its segment");
 }

@@ -220,6 +220,13 @@ impl Db {
         .replace('~', "")
     }
 
+    /// Returns the offsets that the lookup table `transaction_id` lists for a transaction id. Tests cannot count all rows
+    /// of that table, because a push that commits slowly adds a second row for its message id.
+    pub async fn offsets_listed_for(&self, transaction_id: &str) -> String {
+        let hash = queen_core::segment::transaction_hash(transaction_id) as i64;
+        self.rows(&format!("SELECT at_offset FROM queen.transaction_id WHERE hash = {hash} ORDER BY 1")).await
+    }
+
     /// Returns the group's cursor in each partition: last committed offset, retry counter, whether a lease exists.
     pub async fn cursor(&self, queue: &str, group: &str) -> String {
         self.rows(&format!(

@@ -36,7 +36,7 @@ async fn a_message_is_unique_until_it_is_settled() {
         db.ack(&second, "key", "completed").await;
         assert_eq!(push(&db, "settled", 7).await, "queued|~", "{parallel}: the message is completed");
         // Only the newest message is found by its transaction id, so the search stays fast.
-        assert_eq!(db.rows("SELECT count(*) FROM queen.transaction_id").await, "1");
+        assert_eq!(db.offsets_listed_for("key").await, "2");
         db.verify().await;
     }
 }
