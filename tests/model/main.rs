@@ -34,10 +34,12 @@ fn environment_number(name: &str) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn results_of_random_calls_match_the_model() {
-    match environment_number("QUEEN_MODEL_SEED") {
-        Some(seed) => run_all([seed]).await,
-        None => run_all(0..environment_number("QUEEN_MODEL_SEEDS").unwrap_or(120)).await,
+    if let Some(seed) = environment_number("QUEEN_MODEL_SEED") {
+        return run_all([seed]).await;
     }
+    // One history keeps only one core busy, so run two at a time.
+    let seeds = environment_number("QUEEN_MODEL_SEEDS").unwrap_or(120);
+    tokio::join!(run_all(0..seeds / 2), run_all(seeds / 2..seeds));
 }
 
 #[tokio::test(flavor = "multi_thread")]
