@@ -22,7 +22,8 @@ const CARGO: &str = r#"#!/bin/sh
 export CARGO_NET_OFFLINE=true CARGO_TARGET_DIR="$WORKSPACE/target"
 [ ! -e Cargo.toml ] || [ -e Cargo.lock ] || cp "$WORKSPACE/Cargo.lock" .
 [ "$*" != "add queen-jobs" ] || set -- add --path "$WORKSPACE/crates/queen-jobs"
-exec "$REAL_CARGO" "$@"
+# With this workspace's profile, cargo reuses the crates that it has already built.
+exec "$REAL_CARGO" --config 'profile.dev.package."*".debug=false' "$@"
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
