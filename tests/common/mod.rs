@@ -46,6 +46,9 @@ pub const SUPERUSER: &str = "postgres";
 /// Part of the name of the socket file. PostgreSQL listens on no TCP port.
 const PORT: &str = "6432";
 
+/// The folder in which clusters are created. The path is short, because a socket's path has at most 107 bytes.
+const PARENT_FOLDER: &str = "/tmp";
+
 /// The database that [`Cluster::fresh_database`] copies, because copying is faster than `CREATE EXTENSION`.
 const TEMPLATE: &str = "queen_template";
 
@@ -84,7 +87,10 @@ static INITIAL: OnceLock<InitialData> = OnceLock::new();
 
 /// Returns the cluster that the tests of this process share. It starts at the first call and stops at exit.
 pub fn shared_cluster() -> &'static Cluster {
-    SHARED.get_or_init(Cluster::start)
+    SHARED.get_or_init(|| {
+        let parent = std::env::var("QUEEN_SHARED_CLUSTER_IN").unwrap_or(PARENT_FOLDER.to_owned());
+        Cluster::start_below(&parent, &[])
+    })
 }
 
 impl Cluster {
@@ -100,7 +106,11 @@ impl Cluster {
 
     /// Starts a cluster with these settings in addition to the usual ones.
     pub fn start_with(settings: &[(&str, &str)]) -> Self {
-        let cluster = Self::new_folder();
+        Self::start_below(PARENT_FOLDER, settings)
+    }
+
+    fn start_below(parent: &str, settings: &[(&str, &str)]) -> Self {
+        let cluster = Self::new_folder(parent);
         let initial = INITIAL.get_or_init(|| InitialData::new(&cluster.bin));
         run(server_program("cp").args(["-a", "--reflink=auto"]).arg(&initial.data).arg(cluster.data()));
         cluster.configure(SETTINGS);
@@ -110,16 +120,16 @@ impl Cluster {
 
     /// Starts a standby of this cluster with these settings in addition to those of this cluster.
     pub fn start_standby(&self, settings: &[(&str, &str)]) -> Self {
-        let standby = Self::new_folder();
+        let standby = Self::new_folder(PARENT_FOLDER);
         let mut copy = self.client_program("pg_basebackup");
         run(copy.args(["--write-recovery-conf", "--checkpoint=fast", "--no-sync", "-D"]).arg(standby.data()));
         standby.start_in_folder(settings);
         standby
     }
 
-    fn new_folder() -> Self {
+    fn new_folder(parent: &str) -> Self {
         let bin = bindir();
-        let guard = Guard::new(&bin);
+        let guard = Guard::new(&bin, parent);
         Self {
             dir: guard.folder.clone(),
             guard,
@@ -415,7 +425,7 @@ struct InitialData {
 
 impl InitialData {
     fn new(bin: &Path) -> Self {
-        let guard = Guard::new(bin);
+        let guard = Guard::new(bin, PARENT_FOLDER);
         let initial = Self { data: guard.folder.join("data"), guard };
         run(server_program(bin.join("initdb"))
             .args(["-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C"])
@@ -433,7 +443,7 @@ struct Guard {
 }
 
 impl Guard {
-    fn new(bin: &Path) -> Self {
+    fn new(bin: &Path, parent: &str) -> Self {
         static ONCE: Once = Once::new();
         // Statics are never dropped. Without this handler, their guards would clean up only after this process has
         // exited.
@@ -443,8 +453,8 @@ impl Guard {
             assert_eq!(failed, 0, "atexit");
         });
 
-        // The path is short, because a socket's path has at most 107 bytes. Only PostgreSQL's user may read the folder.
-        let mktemp = run(server_program("mktemp").args(["-d", "/tmp/queen-it-XXXXXX"]));
+        // Only PostgreSQL's user may read the folder.
+        let mktemp = run(server_program("mktemp").args(["-d", &format!("{parent}/queen-it-XXXXXX")]));
         let folder = PathBuf::from(String::from_utf8_lossy(&mktemp.stdout).trim());
         let keep = std::env::var_os("QUEEN_KEEP").is_some_and(|v| v == "1");
         if keep {
