@@ -8,7 +8,7 @@ if ! command -v cargo-deny >/dev/null; then
     exit
 fi
 checks=(licenses bans sources)
-if cargo deny fetch db 2>/dev/null; then
+if timeout 60 cargo deny fetch db 2>/dev/null; then
     checks+=(advisories)
 else
     echo "cannot download the list of known vulnerabilities: checking the rest" >&2

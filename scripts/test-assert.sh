@@ -2,6 +2,7 @@
 # Runs tests on a PostgreSQL with assertions. These check that the extension holds the locks, pins and snapshots that
 # PostgreSQL's functions expect, and that it releases them.
 #   test-assert.sh [LAYER...]
+#   test-assert.sh --build-only
 # PostgreSQL is built once from Debian's source package, into target/postgresql-MAJOR-assert/.
 # PG_CONFIG            selects the major version
 # QUEEN_TEST_PROFILE   build profile of the extension (default: release)
@@ -72,6 +73,7 @@ if [ ! -e "$built" ]; then
     mv "$work/postgresql" "$built"
     rm -rf "$work"
 fi
+if [ "${1:-}" = --build-only ]; then exit; fi
 
 # Run a copy outside of the checkout, because PostgreSQL's user may not be allowed to read the checkout.
 copy=$(mktemp -d /tmp/queen-assert-XXXXXX)
