@@ -29,9 +29,9 @@ struct LeaseAcks<'a> {
 /// Applies the acknowledgments of several requests, each for one consumer group, and returns each request's results. If
 /// a request fails, calls `name_request` to add the request's index to the error.
 ///
-/// To prevent deadlocks, first locks the consumer groups' cursors in ordered partitions, and then the acknowledged
-/// messages in parallel partitions. Consumer group cursors and acknowledged messages are each locked in order of group
-/// name, then of numeric partition id.
+/// To prevent deadlocks, first locks the consumer groups' cursors in partitions that are consumed in order, and then
+/// the acknowledged messages in partitions that are consumed in parallel. Consumer group cursors and acknowledged
+/// messages are each locked in order of group name, then of numeric partition id.
 pub fn settle_all(
     tables: &Tables,
     tenant: u128,
@@ -69,8 +69,9 @@ pub fn settle_all(
         cursors.push((reached, parts));
     }
     for (reached, mut parts) in cursors {
-        // If a partition is consumed in parallel, all transactions lock its messages in the order of their lease ids.
-        // If an acknowledgment names no lease, it can refer to any, so lock all acknowledged messages at once.
+        // If a partition is consumed in parallel, all transactions lock the partition's messages sorted by lease id. If
+        // an acknowledgment has no lease id, the messages cannot be locked one lease at a time, so lock all
+        // acknowledged messages in one step.
         let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
         if by_lease {
             parts.sort_by_key(|part| part.lease);
@@ -94,8 +95,9 @@ pub fn settle_all(
     Ok(results)
 }
 
-/// Locks the acknowledged messages if their partition is consumed in parallel. Does nothing if all acknowledgments
-/// share one request and lease, because [`settle::acks_of_reached`] then locks their messages in the right order.
+/// Locks the acknowledged messages if their partition is consumed in parallel. Takes no locks if all acknowledgments
+/// come from one client request and name one lease, because [`settle::acks_of_reached`] then locks their messages in an
+/// order that avoids deadlocks.
 fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
     let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
     let (partition, _, group) = &**found;

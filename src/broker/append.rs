@@ -108,7 +108,7 @@ enum OtherQueues {
 
 impl<'o> Target<'o> {
     /// Finds or creates the queue and the partitions to which messages are pushed. The argument `order` lists this
-    /// queue's messages, as indexes in `pushes`. If the append also writes to other queues, protects this queue from
+    /// queue's messages, as indexes in `pushes`. If the pushed messages go to several queues, protects this queue from
     /// being dropped. Recreating a dropped queue could deadlock once [`append`] has locked partitions of other queues.
     fn find(tables: &Tables, pushes: &[Push<'_>], order: &'o [usize], others: OtherQueues) -> Result<Target<'o>> {
         for _ in 0..ATTEMPTS {
@@ -160,7 +160,7 @@ fn append_to_queue(
         let is_only_partition = of_partition.len() == pushes.len();
         if held == Lock::Busy {
             // Another session has locked this partition. If this transaction is committing and pushes to only one
-            // partition, ask the session that locks that partition next to store this transaction's messages, too.
+            // partition, ask the next holder of the partition's lock to store this transaction's messages, too.
             held = if is_only_partition && phase == TransactionPhase::Committing && sealer.is_none() {
                 match share_append(tables, &partition, pushes, results) {
                     SharedAppend::Stored => return Ok(true),
@@ -223,12 +223,14 @@ fn wait_for_partition(tables: &Tables, partition: &Partition) -> Lock {
 enum SharedAppend {
     /// The session that held the partition's lock has stored this session's messages with its own, and committed.
     Stored,
-    /// This session must store its own messages. The [`Lock`] says whether this session has locked the partition.
+    /// No concurrent push has stored this session's messages along with its own, so this session must store them. The
+    /// [`Lock`] says whether this session has locked the partition.
     NotStored(Lock),
 }
 
-/// Asks the session that locks the partition next to store this session's messages, too (see [`append_offers`]). If
-/// another session stores this session's messages, fills `results`; otherwise locks the partition.
+/// Asks the session that locks the partition next to store this session's messages, too (see [`append_offers`]). If a
+/// concurrent push stores this session's messages along with its own, writes their offsets to `results`; otherwise
+/// locks the partition.
 fn share_append(
     tables: &Tables,
     partition: &Partition,
@@ -384,8 +386,8 @@ impl Writer<'_> {
         // no other partition, because those sessions cannot cancel a push once they have handed it over.
         let may_take = is_only_partition && phase == TransactionPhase::Committing && sealer.is_none();
         let offered = if may_take && append_offers::any() {
-            // Lock the append's tables first, because sessions cannot cancel their pushes once this one has taken them
-            // over.
+            // Lock the tables before collecting the messages of waiting pushes, because a push cannot be cancelled once
+            // this session has collected its messages.
             tables.lock_for_append();
             append_offers::take(partition.pid)
         } else {

@@ -119,7 +119,8 @@ pub fn newest_first(
             Some(status) => offsets.retain(|&offset| progress.status_by_offset(offset) == status),
             None => {}
         }
-        // To filter by status in a partition with dead letters, decode each message, because its offset is not enough.
+        // To filter messages by their status in a partition with dead letters, decode each message, because its offset
+        // does not show whether it became a dead letter.
         let must_read =
             progress.has_dead_letters && filter.status.is_some_and(|status| status != MessageStatus::DeadLetter);
         if !must_read {
@@ -223,8 +224,8 @@ fn readers<'t>(tables: &'t Tables, tenant: u128, filter: &MessageFilter<'_>) -> 
 
 /// Returns a partition's newest segment (table row of messages) in the time range that `filter` selects.
 fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'_>) -> Option<segment::Head> {
-    // The previous page of results may have ended in the middle of a segment, so include that segment's creation time
-    // in the time range to list.
+    // The previous page of results may have ended among the messages of one table row, so include that row's creation
+    // time in the time range to list.
     let to =
         filter.after.map_or(i64::MAX, |after| after.created_at.saturating_add(i64::from(partition.pid <= after.pid)));
     let to = filter.to.min(to);
@@ -243,8 +244,8 @@ fn last_segment(tables: &Tables, partition: &Partition, filter: &MessageFilter<'
 }
 
 impl BackwardReader<'_> {
-    /// Moves the reader to the partition's next older segment. Returns `false` if the partition has no older segment in
-    /// the requested time range.
+    /// Moves on to the partition's next older segment (row with messages). Returns `false` if the partition has no
+    /// older segment in the requested time range.
     fn go_back(&mut self, tables: &Tables) -> bool {
         match segment::at_or_before(tables, self.partition.pid, self.segment.base - 1) {
             Some(segment) if segment.created_at >= self.from => {

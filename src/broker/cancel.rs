@@ -118,14 +118,14 @@ fn settle(
             .with_hint("Set the queue's option parallel to \"all\", if its messages need no order."));
     }
     if settle_unreceived(tables, queue, partition, group, offset)? {
-        // Wake waiting consumers at commit, because until then the cancellation keeps them from popping the partition's
-        // earlier messages.
+        // Wake waiting consumers at commit, because until then they cannot pop the messages that precede the cancelled
+        // one.
         transaction::wake_consumers(queue.qid);
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // The consumer group's progress cannot be read while its cursor is locked by a transaction that began to
-        // consume the partition before the queue's option `parallel` was set.
+        // If the queue has just switched from ordered to parallel consumption, a group's progress cannot be read while
+        // a transaction from before the switch still locks the group's cursor.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
             return Ok(CancelResult::InOpenTransaction);
         };

@@ -28,11 +28,12 @@ const MAX_COUNTED_PARTITIONS: usize = 1000;
 
 /// The outcome of a pop's attempt to read a partition.
 enum Handled {
-    /// The pop has leased the partition, or has postponed the partition's next delivery. One delivery hint is enough to
-    /// make later pops check the partition, so this pop deletes the partition's other due hints.
+    /// The pop has leased the partition, or has postponed the partition's next delivery. One delivery hint (a row of
+    /// the table `ready`) is enough to make later pops check the partition, so this pop deletes any further hints that
+    /// lead it there.
     HasHint,
-    /// The pop has delivered messages without leasing the whole partition. The pop keeps the partition's other delivery
-    /// hints, because they may announce later messages.
+    /// The pop has delivered messages, and other consumers of the group may still pop from the partition. The pop keeps
+    /// the partition's other delivery hints, because later pops may need them to find further messages.
     Delivered,
 }
 
@@ -129,8 +130,8 @@ impl Search<'_> {
         request.messages <= 0 || request.bytes == 0 || request.is_full.get() || self.partitions == 0
     }
 
-    /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet,
-    /// returns whether the client has asked for only the newest messages.
+    /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet, the
+    /// pop's argument `conflation` decides.
     pub fn conflates(&self) -> bool {
         self.conflating.unwrap_or(self.asks_to_conflate())
     }
@@ -161,8 +162,8 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The concurrency limit applies only to partitions consumed in parallel, and a group that gets only each
-        // partition's newest message (`conflation`) never consumes a partition in parallel.
+        // The queue option `concurrency` applies only to partitions consumed in parallel, and a group that gets only
+        // each partition's newest message (`conflation`) never consumes a partition in parallel.
         if limit == 0 || group.conflation {
             return pop(self);
         }
@@ -239,10 +240,10 @@ impl Search<'_> {
         })
     }
 
-    /// Creates the consumer group for a pop that names a partition that does not exist yet. If only a later pop created
-    /// the consumer group, the group would miss the messages pushed between the two pops.
+    /// Creates the consumer group for a pop that names a partition that does not exist yet. If the consumer group were
+    /// created only once the partition exists, the group would miss the partition's first messages.
     fn subscribe_before_creation(&self, queue: &Queue) {
-        // Only a group that skips all messages older than itself must be created by its first pop.
+        // The time at which a group is created matters only if the group skips all older messages.
         if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
             return;
         }
@@ -323,8 +324,8 @@ impl Search<'_> {
         })
     }
 
-    /// Claims messages of a partition whose delivery hint another transaction is inserting or deleting. Does nothing
-    /// unless the partition is consumed in parallel. Returns whether any messages were claimed.
+    /// Claims messages of a partition while another transaction inserts or deletes the delivery hint that points pops
+    /// to it. Does nothing unless the partition is consumed in parallel. Returns whether any messages were claimed.
     fn claim_beside_other(&mut self, queue: &Queue, group: &Subscription, hint: &Hint) -> Result<bool> {
         if queue.options.parallel == Parallel::None {
             return Ok(false);
@@ -341,9 +342,10 @@ impl Search<'_> {
         }
     }
 
-    /// Claims messages of the partition that a delivery hint names. Returns `None` if the pop may try the partition
-    /// again, because it has neither claimed messages nor postponed the partition's delivery hint. The argument
-    /// `skipped` counts the leased partitions that the pop has passed over (see [`delivery_hints::if_leased`]).
+    /// Claims messages of the partition to which a delivery hint has pointed the pop. Returns `None` if the pop may try
+    /// the partition again, because it has neither claimed messages nor postponed the partition's delivery hint. The
+    /// argument `skipped` counts the leased partitions that the pop has passed over (see
+    /// [`delivery_hints::if_leased`]).
     fn follow_hint(
         &mut self,
         queue: &Queue,
@@ -353,7 +355,7 @@ impl Search<'_> {
     ) -> Result<Option<Handled>> {
         let hint = &due.hint;
         let Some(partition) = partition::by_pid(self.tables, hint.pid) else {
-            // Keep the delivery hint of a partition whose creation is not committed yet, so that later pops check it.
+            // If the partition's creation is not committed yet, keep the delivery hint that points later pops to it.
             if !partition::is_known(self.tables, hint.pid) {
                 delivery_hints::remove_followed(self.tables, hint);
             }
@@ -366,8 +368,8 @@ impl Search<'_> {
                 Ok(None)
             }
             Ok(Claim::Empty(committed)) => {
-                // Keep the partition's delivery hint if the partition has uncommitted messages, because their producer
-                // may not have written a hint of its own.
+                // If the partition has uncommitted messages, keep the delivery hint that points pops to it, because
+                // their push may rely on this hint instead of writing its own.
                 if !self.has_uncommitted_messages(&partition, committed) {
                     delivery_hints::remove_followed(self.tables, hint);
                 }
@@ -455,8 +457,9 @@ impl Search<'_> {
         segment::tail(self.tables, partition.pid, Visibility::IncludingUncommitted).offset > committed
     }
 
-    /// Claims messages from the queue's partitions one by one while another transaction runs [`Search::sweep`]. Leaves
-    /// it to the transaction in [`Search::sweep`] to write delivery hints for partitions that still have messages.
+    /// Claims messages from the queue's partitions one by one while a concurrent pop is still finding out which of them
+    /// have messages ([`Search::sweep`]). Does not record which partitions still have messages, because a concurrent
+    /// pop is already doing so.
     fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
@@ -472,8 +475,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the consumer group of this pop. If necessary, creates the group, and enables it to pop without naming a
-    /// partition. Returns `None` if that is necessary, but another transaction has locked the group.
+    /// Returns the consumer group of this pop. If necessary, creates the group, and registers it for pops from any
+    /// partition of the queue. Returns `None` if the group must be created or changed, but another transaction has
+    /// locked it.
     pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
         let tables = self.tables;
         if let Some(group) = subscription::find(tables, queue.qid, self.group)
@@ -514,12 +518,12 @@ impl Search<'_> {
         })
     }
 
-    /// Lets a background worker subscribe the group, and returns the group. If the client's transaction created the
-    /// group, the group's other consumers would get no messages until the client commits.
+    /// Starts a background worker that subscribes the group to the queue, and returns the group. If the client's
+    /// transaction created the group, the group's other consumers would get no messages until the client commits.
     ///
-    /// Returns `None` if this transaction must subscribe the group itself, for example because no background worker is
-    /// available. Starts no worker and returns `None` outside a `BEGIN` block, because the pop then usually commits
-    /// soon.
+    /// Returns `None` if this transaction must subscribe the group to the queue itself, for example because no
+    /// background worker is available. Outside a `BEGIN` block, starts no worker and returns `None`, because the pop
+    /// then usually commits soon, and so hardly delays other consumers.
     fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
         if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
             return None;
@@ -547,7 +551,8 @@ impl Search<'_> {
             skipped += count(partition, &mut ahead);
         }
         let mut page = partitions.to_vec();
-        // If a message is dated in the future, the system clock was set back, so search all partitions for others.
+        // If a message is dated in the future, the system clock was set back, so search all partitions for more such
+        // messages.
         while let Some(last) = page.last().filter(|_| page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty()) {
             page = partition::after(self.tables, queue.qid, last.pid, MAX_COUNTED_PARTITIONS);
             for partition in &page {

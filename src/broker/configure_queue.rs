@@ -45,7 +45,8 @@ pub fn configure(
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
-    // When an ordered partition becomes parallel, consumers no longer have to wait for its current lease to end.
+    // Once a partition may be consumed in parallel, consumers no longer have to wait for another consumer's lease to
+    // end.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
         delivery_hints::sweep_for_shorter_delay(tables, queue.qid);

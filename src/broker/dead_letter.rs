@@ -173,8 +173,9 @@ pub fn file(
     if !dead_letter::file(tables, &record) {
         return Ok(());
     }
-    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Check `by_broker`,
-    // because any producer can give a message a `transaction_id` that starts with `COPY_PREFIX`.
+    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Recognise the
+    // broker's copies of dead letters by the flag `by_broker`, because any producer can choose a `transaction_id` that
+    // starts with `COPY_PREFIX`.
     if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
@@ -282,7 +283,7 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
         None => redact("", allow),
     };
     // A message that is copied to a dead letter queue gets a header with its number of processing attempts. Expired
-    // leases count as attempts only if the dead letter was caused by the queue's limit `maxDeliveries`.
+    // leases count in the header `x-attempts` only if the dead letter was caused by the queue's limit `maxDeliveries`.
     let attempts = match record.reason.as_str() {
         "max_deliveries" => record.attempts,
         _ => record.attempts.min(record.retry_count.saturating_add(1)),
@@ -315,8 +316,9 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
     Ok(())
 }
 
-/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If `source`
-/// encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and `redactionAllow`.
+/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the queue
+/// `source` encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and
+/// `redactionAllow`.
 fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
     queue::lock_name(tables, source.tenant, name);
     if let Some(queue) = queue::find(tables, source.tenant, name)? {

@@ -1,19 +1,23 @@
-//! The only module that writes and deletes **delivery hints**: rows that tell a pop in which partition, and from when
-//! on, a consumer group may find messages.
+//! The only module that writes and deletes **delivery hints**: rows of the table `ready` that tell a pop in which
+//! partition, and from when on, a consumer group may find messages.
 //!
-//! **Invariant:** if a group can pop without naming a partition (a **registered** group), its hints cover every
-//! partition in which messages wait for it. When in doubt, write or keep a hint: an extra hint costs a pop one lookup,
-//! but a missing one hides messages from all pops that name no partition.
+//! **Invariant:** if a group can pop without naming a partition (a **registered** group), a delivery hint points its
+//! pops to every partition in which messages wait for it. When in doubt, write or keep a delivery hint: an extra hint
+//! costs a pop one lookup, but a missing one hides messages from all pops that name no partition.
 //!
-//! - A push writes a hint only for groups that had caught up in the partition, because the others already have one.
-//! - A partition that a lease or retry pause blocks has a hint that is due by the end of that lease or pause.
-//! - A partition with unread messages, even uncommitted ones, has a hint if no lease or retry pause blocks it.
-//! - A pop that leases messages usually keeps the partition's hint, and refers to it in the group's cursor (`hint_at`).
-//!   A transaction must lock a group's cursor before it postpones or deletes the hint that the cursor refers to.
+//! - A push writes a delivery hint to point a group to the partition only if the group had caught up there, because
+//!   other groups already have such a row.
+//! - If a lease or retry pause blocks a partition, a delivery hint points pops back to it by the end of that lease or
+//!   pause.
+//! - A delivery hint points pops to each partition with unread messages, even uncommitted ones, unless a lease or retry
+//!   pause blocks the partition.
+//! - A pop that leases messages usually keeps the delivery hint that pointed it to the partition, and refers to it in
+//!   the group's cursor (`hint_at`). A transaction must lock a group's cursor before it changes or deletes the delivery
+//!   hint that the cursor's column `hint_at` refers to.
 //! - A **sweep hint** makes pops check the queue's partitions one by one, starting after a given partition.
 //!
-//! If a push races with the acknowledgment of a partition's last message, at least one of them writes a hint for the
-//! new message, because each writes its own rows before it reads the other's uncommitted rows.
+//! If a push races with the acknowledgment of a partition's last message, at least one of them writes a delivery hint
+//! that points pops to the new message, because each writes its own rows before it reads the other's uncommitted rows.
 
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -31,11 +35,12 @@ use crate::tables::subscription::{self, Subscription};
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
-/// Age at which a pop replaces a delivery hint instead of reusing it, in microseconds. Keeping an old hint slows pops
-/// down, because their index scans start at that hint and read all later deleted hints that await VACUUM.
+/// Age, in microseconds, at which a pop replaces the delivery hint that pointed it to a partition instead of reusing
+/// it. An old delivery hint slows pops down, because their index scans start at the oldest hint and read all later
+/// deleted hints that await VACUUM.
 const MAX_HINT_AGE: i64 = 1_000_000;
-/// Maximum number of leased partitions that a pop skips without changing their delivery hints. After skipping
-/// `MAX_SKIPPED` partitions, a pop postpones the hint of each further leased partition to the end of its lease.
+/// Maximum number of leased partitions that a pop skips without writing to a table. After skipping `MAX_SKIPPED` leased
+/// partitions, a pop hides each further one from later pops until its lease ends.
 pub const MAX_SKIPPED: usize = 8;
 
 /// Returns the earliest time at which messages that were stored at `created_at` can be delivered. In a queue without a
@@ -51,7 +56,8 @@ pub struct Appended {
     pub created_at: i64,
 }
 
-/// Writes a delivery hint for newly pushed messages, unless the consumer group already has one for the partition.
+/// Records in the table `ready` that the partition has new messages for the group, unless the partition is already
+/// listed there.
 pub fn add_for_append(
     tables: &Tables,
     queue: &Queue,
@@ -67,10 +73,12 @@ pub fn add_for_append(
     };
     let idle = of_parallel
         .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
-        // A group with no cursor in the partition needs a hint only from the first push since its subscription's start.
-        // If the clock was set back, timestamps cannot identify the first push, so treat every push as the first.
+        // If a group has never read the partition, only the first push after the start of the group's subscription must
+        // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
+        // show whether an earlier push has told the group about the partition, so assume that none has.
         .unwrap_or_else(|| before.written_at.is_none_or(|at| at < group.start_at) || created_at > clock::now());
-    // If retention has emptied the partition, write a new hint, because a pop may have deleted the old one.
+    // If retention had emptied the partition before this push, write a delivery hint that points pops to the new
+    // messages, because a pop may have deleted the old hint.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
     let idle = idle || (retains && segment::trimmed(tables, partition.pid) >= before.offset);
     if idle {
@@ -85,7 +93,7 @@ pub fn add_for_append(
     }
 }
 
-/// Writes a delivery hint if the partition has messages after the group's cursor, even uncommitted ones. The caller has
+/// Makes pops visit the partition if it has messages after the group's cursor, even uncommitted ones. The caller has
 /// checked that the partition is neither leased nor waiting for a retry.
 pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
     if has_rest(tables, cursor) {
@@ -93,7 +101,8 @@ pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
     }
 }
 
-/// Stores a group's cursor, and updates the partition's delivery hint if the lease or retry pause has changed.
+/// Stores a group's cursor and, if its lease or retry pause has changed, updates the time at which pops visit the
+/// partition again.
 pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &Subscription) {
     cursor::replace(tables, after);
     if group.registered && (before.lease != after.lease || before.not_before != after.not_before) {
@@ -101,16 +110,16 @@ pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &
     }
 }
 
-/// Stores the group's cursor after a pop has claimed messages. Usually keeps the partition's delivery hint for the next
-/// pop. Pops try the oldest hint first, so when other partitions should get a turn, this function moves the partition's
-/// hint to the current time.
+/// Stores the group's cursor after a pop has claimed messages. Keeps the delivery hint that points pops to the
+/// partition, unless the hint is old or no longer needed, or other partitions should get a turn. To put a partition
+/// last in line for pops, sets the timestamp of its delivery hint to the current time.
 pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHint) {
     let hint = &due.hint;
-    // Even if the clock was set back, give a rewritten hint a due time after the time range that this pop scans, so
-    // that the pop does not visit the same partition twice.
+    // Even if the clock was set back, make the partition's new delivery hint due only after the time range that this
+    // pop scans, so that this pop does not visit the partition twice.
     let now = clock::now().max(due.visited_until + 1);
-    // Check that the delivery hint still exists, because another pop may have moved or deleted it before this pop
-    // locked the group's cursor.
+    // Check that the delivery hint that pointed to the partition still exists, because another pop may have replaced or
+    // deleted it before this pop locked the group's cursor.
     let stays = (!due.others_wait || keeps_turn(tables, cursor, due))
         && now - hint.due_at < MAX_HINT_AGE
         && delivery_hint::find(tables, cursor.gid, hint.due_at, cursor.pid).is_some();
@@ -128,10 +137,11 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
     }
 }
 
-/// Updates a partition's delivery hints after the caller has changed the group's cursor. Deletes the hint that was due
-/// at the end of the previous lease or retry pause (`former_end`). If the hint recorded in `cursor.hint_at` exists,
-/// keeps it until the group has caught up or must wait for a retry. If `cursor.hint_at` matches no hint, writes a new
-/// hint if the partition is leased, waits for a retry or has unread messages.
+/// Updates the time at which pops next check a partition, after the caller has changed the group's cursor. Pops no
+/// longer check the partition at `former_end`, the end of the previous lease or retry pause. Keeps the delivery hint
+/// that pointed the last pop to the partition (`cursor.hint_at`) until the group has caught up or must wait for a
+/// retry. If the group's cursor refers to no existing delivery hint, writes a new one if the partition is leased, waits
+/// for a retry or has unread messages.
 pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
     let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
         return move_to(tables, former_end, cursor, cursor.hinted_at());
@@ -149,8 +159,8 @@ pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor)
 
 /// Minimum backlog, in messages, at which pops take [`MESSAGES_PER_TURN`] messages in a row from one ordered partition.
 const LONG_BACKLOG: i64 = 100;
-/// Number of messages that pops take from a long backlog before they move on to the next partition. Switching
-/// partitions after each message would nearly double the WAL of a pop and its acknowledgment.
+/// Number of messages that pops take from a long backlog before they move on to the next partition. If pops moved on to
+/// another partition after each message, a pop and its acknowledgment would write nearly twice as much WAL.
 const MESSAGES_PER_TURN: i64 = 16;
 
 /// Returns whether a newly leased partition keeps its place in the order in which pops try partitions.
@@ -158,21 +168,23 @@ fn keeps_turn(tables: &Tables, cursor: &Cursor, due: &DueHint) -> bool {
     let Some(lease) = &cursor.lease else { return false };
     let left = segment::tail(tables, cursor.pid, Visibility::CommittedNow).offset - lease.batch_end;
     let turn_after = |offset: i64| (offset + 1) / MESSAGES_PER_TURN;
-    // Pops try the oldest hints first and waste a lookup on each leased partition, so of the partitions with a backlog,
-    // only the first may keep its old hint. A partition whose message was redelivered goes behind the other waiting
-    // partitions, so that a failing message does not hold them up.
+    // Pops try partitions in the order of their delivery hints, oldest first, and waste a lookup on each leased one, so
+    // a leased partition with a backlog moves to the end of that order unless it is at the very front. A partition
+    // whose message was redelivered goes behind the other waiting partitions, so that a failing message does not hold
+    // them up.
     let has_long_turn = due.is_oldest && left >= LONG_BACKLOG && cursor.deliveries.attempts() <= 1;
     left <= 0 || (has_long_turn && turn_after(cursor.committed) == turn_after(lease.batch_end))
 }
 
-/// Returns whether the partition has messages, committed or not, after the group's cursor. Rolled-back messages may
-/// count as unread, which is harmless because an extra hint costs a pop only one lookup.
+/// Returns whether the partition has messages, committed or not, after the group's cursor. This function may mistake
+/// rolled-back messages for unread ones, which is harmless because visiting a partition in vain costs a pop only one
+/// lookup.
 fn has_rest(tables: &Tables, cursor: &Cursor) -> bool {
     segment::has_seen_after(cursor.pid, cursor.committed)
         || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
 }
 
-/// Moves a partition's delivery hint to `time`, because the partition's next message is delayed until then.
+/// Makes pops skip the partition until `time`, because its next message is delayed until then.
 pub fn move_to_delay(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, time: i64) {
     move_to(tables, former_end, cursor, Some(time));
 }
@@ -187,47 +199,48 @@ fn move_to(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, next: Opti
     }
 }
 
-/// Deletes the hint that a push wrote, after a pop has claimed the pushed messages without it (by partition name, say).
-/// `written_at` is the time at which the oldest claimed message was stored.
+/// Deletes the delivery hint that points pops to new messages, after a pop has found them in another way, such as by
+/// partition name. `written_at` is the time at which the oldest popped message was stored.
 pub fn remove_for_found_messages(tables: &Tables, queue: &Queue, cursor: &Cursor, written_at: i64) {
     delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
 }
 
-/// How a pop treats the delivery hint of a partition that is already leased.
+/// What a pop does when it finds that a partition is already leased.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfLeased {
-    /// The pop tries the next partition, and leaves the hint unchanged for later pops.
+    /// The pop skips the leased partition, and later pops check it again.
     Skip,
-    /// The pop postpones the hint, so that pops return to the partition when its lease ends.
+    /// The pop makes later pops skip the partition until the other consumer's lease ends.
     MoveHint,
 }
 
-/// Decides whether a pop that skips a leased partition also postpones its delivery hint to the end of the lease. The
-/// argument `skipped` is the number of leased partitions that the pop has already skipped.
+/// Decides whether a pop that skips a leased partition also hides it from later pops until the lease ends. The argument
+/// `skipped` is the number of leased partitions that the pop has already skipped.
 pub fn if_leased(hint: &Hint, skipped: usize) -> IfLeased {
     let is_old = clock::now() - hint.due_at > MAX_HINT_AGE;
     if skipped < MAX_SKIPPED && !is_old { IfLeased::Skip } else { IfLeased::MoveHint }
 }
 
-/// Deletes a delivery hint that a pop has used, after the caller has checked that no message still needs the hint.
+/// Deletes the delivery hint that pointed a pop to a partition, after the caller has checked that later pops will miss
+/// no message without it.
 pub fn remove_followed(tables: &Tables, hint: &Hint) {
     delivery_hint::delete(tables, hint);
 }
 
-/// Moves a delivery hint to the time at which the partition's messages can be delivered. Returns `false` if another
-/// transaction has locked or deleted the delivery hint.
+/// Postpones one delivery hint, so that it points the group's pops to its partition only from `time` on. Returns
+/// `false` if another transaction has locked or deleted the table row `hint`.
 pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
-        // Delete any delivery hint with the same partition and time first, to avoid a duplicate.
+        // Delete any identical row before the insert, to avoid a duplicate.
         delivery_hint::delete_exact(tables, gid, time, hint.pid);
         delivery_hint::insert(tables, gid, time, hint.pid);
     }
     taken
 }
 
-/// Postpones the delivery hint of a partition with damaged messages, so that pops read other partitions first. Returns
-/// `false` if another transaction has locked or deleted the delivery hint.
+/// Postpones a delivery hint that points pops to a partition with damaged messages, so that they read other partitions
+/// first. Returns `false` if another transaction has locked or deleted the table row `hint`.
 pub fn postpone_damaged(tables: &Tables, gid: i64, hint: &Hint) -> bool {
     let taken = delivery_hint::delete(tables, hint);
     if taken {
@@ -241,32 +254,34 @@ pub fn add_for_damaged(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now() + DAMAGED_RETRY_INTERVAL, pid);
 }
 
-/// Writes a delivery hint for a partition that an uncommitted push is creating, because the push may have run before
-/// this consumer group existed, and so written no hint for the group.
+/// Makes pops visit a partition that an uncommitted push is creating, because the push may have run before this
+/// consumer group existed, and so not recorded that the group has messages there.
 pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for messages that a pop could not claim, for example because the group's cursor was locked.
+/// Makes later pops visit a partition whose messages a pop could not claim, for example because the group's cursor was
+/// locked.
 pub fn add_for_busy_partition(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for messages that a pop could not claim because their push had not committed yet.
+/// Makes later pops visit a partition whose messages a pop could not claim because their push had not committed yet.
 pub fn add_for_open_append(tables: &Tables, gid: i64, pid: i64) {
     delivery_hint::insert(tables, gid, clock::now(), pid);
 }
 
-/// Writes a delivery hint for messages that are delayed until `time`.
+/// Makes pops visit a partition at `time`, when the delay of its messages ends.
 pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
-/// [`add_for_delivery`] rounds times up to a multiple of this interval (in microseconds), so that many messages share
-/// one delivery hint. Rounding up a hint's due time can delay a redelivery by up to 100 milliseconds.
+/// [`add_for_delivery`] rounds redelivery times up to a multiple of this interval (in microseconds), so that one table
+/// row can schedule many redeliveries. Rounding up the time of a redelivery can delay it by up to 100 milliseconds.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
 
-/// Ensures that a delivery hint exists for messages of a parallel partition that can be redelivered at `time`.
+/// For a partition that is consumed in parallel, makes pops visit it at `time`, when some of its messages can be
+/// redelivered.
 pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
     if delivery_hint::find(tables, gid, time, pid).is_none() {
@@ -274,24 +289,25 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     }
 }
 
-/// Writes delivery hints for the redelivery of messages that a group has popped from a parallel partition but not
-/// finished. A group that has so far popped only from named partitions has no hints for its redeliveries yet.
+/// Makes pops return to a partition that is consumed in parallel whenever one of the group's unfinished messages is due
+/// for redelivery. Call this function when a group that has so far named a partition in every pop begins to pop from
+/// any partition, because such a group has no delivery hints for its redeliveries yet.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);
     }
 }
 
-/// Writes a delivery hint so that pops redeliver messages at `time`, for example after a nack.
+/// Makes pops check the partition at `time` to redeliver messages, for example after a nack.
 pub fn add_for_returned(tables: &Tables, gid: i64, pid: i64, time: i64) {
     delivery_hint::insert(tables, gid, time, pid);
 }
 
-/// Maximum time, in microseconds, for which pops read one parallel partition before other partitions get a turn.
+/// Maximum time, in microseconds, for which pops stay with a partition that is consumed in parallel before other
+/// partitions get a turn.
 const TURN: i64 = 100_000;
 
-/// Moves a delivery hint that is older than [`TURN`] to the current time, so that the next pops read other partitions
-/// first.
+/// Puts a partition last in line for pops if it has been in line for longer than [`TURN`].
 pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     let now = clock::now();
     if now - hint.due_at > TURN {
@@ -299,9 +315,9 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
-/// Starts a sweep (a check of all partitions for messages) by deleting the hint that requests it. A caller that stops
-/// before the queue's last partition must call [`continue_sweep`], so that the next pop checks the rest. Returns
-/// `false` if another transaction has already started this sweep of the partitions.
+/// Starts a sweep (a check of all partitions for messages) by deleting the table row that asks for it. A caller that
+/// stops before the queue's last partition must call [`continue_sweep`], so that the next pop checks the rest. Returns
+/// `false` if another transaction has already started to check the same partitions for messages.
 pub fn take_sweep(tables: &Tables, sweep: &Hint) -> bool {
     delivery_hint::delete(tables, sweep)
 }
@@ -316,8 +332,9 @@ pub fn sweep_for_new_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
 
-/// Makes a consumer group check all partitions for messages after a pause. Pausing or resuming a group replaces its row
-/// in the table `subscription`, so a concurrent push may have missed the group and written no delivery hint for it.
+/// Makes a consumer group check all partitions for messages after the group was paused and resumed. Pausing or resuming
+/// a group replaces its row in the table `subscription`, so a concurrent push may have missed that row and not
+/// announced its messages to the group.
 pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
     delivery_hint::insert_sweep(tables, gid, 0);
 }
@@ -349,13 +366,14 @@ pub fn remove_of_queue(qid: i64) {
     delivery_hint::delete_of_queue(qid);
 }
 
-/// Deletes the delivery hints of groups and partitions that no longer exist.
+/// Deletes the rows of the table `ready` whose group or partition no longer exists.
 pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }
 
-/// Moves a group's old hints to the current time, because maintenance drops groups with old hints as idle (option
-/// `groupIdleSeconds`). A group that pops by partition name uses no hints, so its hints age although it is active.
+/// Records that a group is active, so that maintenance does not drop it as idle (option `groupIdleSeconds`).
+/// Maintenance recognises an idle group by the age of its rows in the table `ready`, and pops that name a partition
+/// refresh these rows only through this function.
 pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
     let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
     if idle_time > 0 {

@@ -47,10 +47,10 @@ pub fn drop_group(
     Ok(drop_locked(tables, &groups, remains))
 }
 
-/// Deletes the progress and delivery hints of `groups`, which have the same name but belong to different queues. The
-/// caller has called [`subscription::lock_group`] for each group.
+/// Deletes the cursors, leases and other delivery state of `groups`, which have the same name but belong to different
+/// queues. The caller has called [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
-    // To avoid deadlocks with acknowledgments, lock the cursors of ordered partitions before those of parallel ones.
+    // To avoid deadlocks with acknowledgments, lock the rows of the table `cursor` before those of `parallel_cursor`.
     let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
@@ -93,8 +93,8 @@ fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     }
 }
 
-/// Deletes these groups' progress and leases in parallel partitions, and returns the number of deleted cursors. To
-/// avoid deadlocks, locks the groups' cursors in order of group name and numeric partition id.
+/// Deletes the progress and leases of `groups` in partitions that are consumed in parallel, and returns the number of
+/// deleted cursors. To avoid deadlocks, locks the groups' cursors in order of group name and numeric partition id.
 pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
     let mut cursors = Vec::new();
     for group in groups {
@@ -138,8 +138,9 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) {
 /// this function reads the group's cursors without locking them.
 fn has_waiting_messages(tables: &Tables, group: &Subscription, since: i64) -> bool {
     if group.registered {
-        // A long overdue delivery hint shows that a group is idle, because pops replace hints that are a second old. A
-        // parallel partition can have a delivery hint but no waiting messages, so check the age of its messages, too.
+        // A group is idle if it has a long overdue delivery hint (a row that tells it to pop), because pops replace
+        // hints that are a second old. A partition that is consumed in parallel can have a delivery hint but no waiting
+        // messages, so also check that a message has really waited since the time `since`.
         return delivery_hint::due_since(tables, group.gid, since).into_iter().any(|Hint { pid, .. }| {
             let Some(newest) = parallel_cursor::newest(tables, group.gid, pid) else { return true };
             let next = newest.received.upto.max(segment::trimmed(tables, pid)) + 1;
@@ -162,9 +163,10 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 }
 
 /// Stores the current time in the group's cursor, so that [`drop_idle`] can tell how long messages have been waiting.
-/// Reuses the group's retry time (`not_before`) as an "idle since" timestamp, because any pop or acknowledgment clears
-/// it. Only groups that always pop by partition name need an "idle since" timestamp, because other groups have delivery
-/// hints whose age shows how long messages have waited.
+/// The time at which maintenance first found messages waiting for a group ("idle since") is stored in the cursor's
+/// column `not_before`, because every pop and acknowledgment clears this column. Only groups that always pop by
+/// partition name need an "idle since" timestamp, because for other groups the table `ready` shows how long messages
+/// have waited.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
@@ -179,11 +181,11 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
     }
 }
 
-/// Returns whether the group may have popped from a named partition since the time `since`. Locks the group's cursors.
+/// Returns whether the group may have popped by partition name since the time `since`. Locks the group's cursors.
 fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
     let has_popped_in_parallel = |pid| {
-        // A group that reads a parallel partition and always pops by partition name never counts as idle, because no
-        // row records when it last popped from that partition.
+        // A group that consumes a partition in parallel and always pops by partition name is never dropped as idle,
+        // because no row records when it last popped from that partition.
         !group.registered
             || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
                 received.unsettled.iter().any(|delivery| delivery.due_at > since)
@@ -202,8 +204,8 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
             }
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
-                // Count the group as active, because pops and acknowledgments clear the "idle since" timestamp that
-                // `note_waiting_messages` stores in the group's cursor, and that timestamp is missing.
+                // The group's cursor has no "idle since" timestamp, so a pop or acknowledgment may have just cleared
+                // it, and the group must not be dropped as idle.
                 None if !group.registered && is_behind(tables, &cursor) => true,
                 None => {
                     segment::at_or_before(tables, pid, cursor.committed).is_some_and(|head| head.created_at > since)

@@ -29,9 +29,9 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the delivery hints,
-/// cursors and deliveries of the queue's groups, and then all partitions in order of name. A transaction that both
-/// acknowledges and pushes also locks its group's cursors before any partition.
+/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the rows of the
+/// queue's groups (tables `ready`, `cursor`, `parallel_cursor` and `delivery`), and then all partitions in order of
+/// name. A transaction that both acknowledges and pushes also locks its group's cursors before any partition.
 fn drop_locked(tables: &Tables, queue: &Queue) {
     // To avoid deadlocks with replays, which lock a dead letter before its partition, delete the dead letters first.
     // Dead letters that are created while the queue is being dropped are deleted at the end of this function.

@@ -45,7 +45,7 @@ impl Opener {
         }
     }
 
-    /// Returns the payload as its producer pushed it, and whether the returned text is still encrypted.
+    /// Returns the decrypted payload if possible, and whether the returned text is still encrypted.
     ///
     /// The argument `sealed` says whether the broker has encrypted the payload. By default, decrypts only payloads that
     /// the broker itself has encrypted. If pops also decrypted payloads that were pushed as ciphertext, an attacker

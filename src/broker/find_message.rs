@@ -1,5 +1,5 @@
-//! Finds messages by their transaction id, the text by which queen recognises a repeated push. A search is equally fast
-//! in small and in large partitions.
+//! Finds messages by their transaction id, the text by which queen recognises a repeated push. A search for a message
+//! is equally fast in small and in large partitions.
 
 use crate::error::Result;
 use crate::pg::clock;
@@ -66,8 +66,8 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
     Ok(found)
 }
 
-/// Returns the stored message that a new push with this transaction id would duplicate. Ignores messages that were
-/// stored before the time `since`.
+/// Returns the stored message that a new push with this transaction id (deduplication key) would duplicate. Ignores
+/// messages that were stored before the time `since`.
 pub fn duplicate(tables: &Tables, pid: i64, wanted: &str, since: i64) -> Result<Option<Found>> {
     Ok(find(tables, pid, wanted)?.into_iter().find(|f| f.created_at >= since))
 }

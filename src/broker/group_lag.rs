@@ -27,9 +27,9 @@ pub struct GroupLag {
     /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the ages
     /// that separate the histogram's buckets.
     pub distribution: [i64; LIMITS.len() + 2],
-    /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, those
-    /// with more recent pushes are preferred. When this heap exceeds [`WorstFilter::max`] partitions, the one with the
-    /// least lag is removed.
+    /// The partitions whose unprocessed messages have waited longest for the group. Among partitions without lag, this
+    /// heap keeps those with the most recent pushes. When this heap exceeds [`WorstFilter::max`] partitions, the one
+    /// with the least lag is removed.
     worst: BinaryHeap<(i64, Reverse<Option<i64>>, i64, u128)>,
 }
 

@@ -1,5 +1,5 @@
 //! Remembers the partitions of this session's last lease. Most consumers pop and acknowledge in the same session, so an
-//! acknowledgment usually need not search the tables for its lease's partitions.
+//! acknowledgment usually finds its lease's partitions in the session's memory, without searching the tables.
 
 use std::cell::Cell;
 

@@ -24,8 +24,8 @@ pub fn group_of(tables: &Tables, partition_id: u128, lease: u128) -> Option<Stri
     subscription::by_gid(tables, gid).map(|group| group.name)
 }
 
-/// Applies an acknowledgment of a client that names no consumer group. Uses the group that holds the lease, or the
-/// default group `__QUEUE_MODE__` if no group holds it.
+/// Applies an acknowledgment of a client that names no consumer group. Acknowledges the message for the group that
+/// holds the lease, or for the default group `__QUEUE_MODE__` if no group holds it.
 pub fn settle_by_lease(
     tables: &Tables,
     tenant: u128,
@@ -59,7 +59,7 @@ pub fn blame_lease(result: AckResult) -> AckResult {
 
 /// Applies an acknowledgment that identifies its message by lease and transaction id, without a partition. Returns a
 /// result with an error text if the lease has no message with this transaction id. Returns `AmbiguousNack` if several
-/// partitions of the lease have a message with this transaction id.
+/// partitions of the lease have a message with this transaction id (deduplication key).
 pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>) -> Result<AckResult> {
     let (mut with_message, mut without) = (Vec::new(), Vec::new());
     for (gid, pid) in cursor::of_lease(tables, lease) {
@@ -81,8 +81,8 @@ pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>)
     }
     match with_message.as_slice() {
         [(partition_id, group)] => settle_one(tables, tenant, *partition_id, group, Some(lease), ack),
-        // No leased message has this transaction id, so the acknowledgment fails. The error text for an unknown message
-        // differs between partitions, so try each leased partition and return the most helpful text.
+        // No leased message has this transaction id, so the acknowledgment fails. Each leased partition may refuse the
+        // acknowledgment for a different reason, so try them all and return the most helpful error text.
         [] => {
             let helpfulness = |result: &AckResult| match result.error {
                 Some(INVALID_LEASE) => 0,

@@ -23,7 +23,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: i64 = 20;
 /// Time after which a maintenance step stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
-/// Minimum time between two deletions of unused rows ([`tidy`]).
+/// Minimum time between two deletions of rows that queen's tables no longer need ([`tidy`]).
 const TIDY_INTERVAL: Duration = Duration::from_secs(300);
 /// Time after which a session tries again to run maintenance, if another session is running it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -20,16 +20,18 @@ const MAX_FIRST_CONTACTS: usize = 500;
 /// Maximum number of pairs of a queue and a group that a backend caches, unless one pop matches more queues.
 const MAX_CACHED: usize = 20_000;
 
-/// The queues that match a pop's namespace and task, each with the pop's consumer group, sorted by group id.
+/// The queues whose options `namespace` and `task` match a pop's filter, each with the pop's consumer group, sorted by
+/// group id.
 type Members = Rc<Vec<(Queue, Subscription)>>;
 
-/// Key of a cache entry: tenant, namespace, task and name of the consumer group.
+/// Key of a cached list of queues: the tenant, the wanted queue options `namespace` and `task`, and the consumer
+/// group's name.
 type Key = (u128, Option<String>, Option<String>, String);
 
 #[derive(Default)]
 struct Cache {
-    /// The value of [`list_generation`] just before the cached queues were read. If [`list_generation`] has changed,
-    /// the cached queues are outdated.
+    /// The value of the change counter [`list_generation`] just before the cached queues were read. If
+    /// [`list_generation`] has changed, the cached queues are outdated.
     generation: u64,
     /// The id of the queue that was the newest in the database when this cache was filled.
     newest_qid: i64,
@@ -38,8 +40,8 @@ struct Cache {
 
 thread_local! {
     static CACHE: RefCell<Cache> = RefCell::default();
-    /// A counter that rotates which queue a pop tries first. `TURN` starts with the backend's process id, so that the
-    /// pops of different sessions begin with different queues.
+    /// A counter that rotates which queue a pop tries first. The counter that selects a pop's first queue starts at the
+    /// backend's process id, so that the pops of different sessions begin with different queues.
     static TURN: Cell<usize> = Cell::new(std::process::id() as usize);
 }
 
@@ -72,8 +74,9 @@ impl Search<'_> {
     /// Pops from the queues whose options `namespace` and `task` have the given values. If the argument `namespace` or
     /// `task` is `None`, queues are not filtered by that option.
     ///
-    /// A consumer group's first pop subscribes it to all queues with the requested namespace and task. Each pop begins
-    /// with a different queue, so that a busy queue does not delay the messages of other queues.
+    /// A consumer group's first pop subscribes it to all queues whose options `namespace` and `task` have the requested
+    /// values. Each pop begins with a different queue, so that a busy queue does not delay the messages of other
+    /// queues.
     pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
         let key = (tenant, namespace.map(str::to_owned), task.map(str::to_owned), self.group.to_owned());
         let members = match cached(self.tables, &key) {
@@ -113,8 +116,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns the queues with the namespace and task in `key`, each with the subscription of the pop's consumer group.
-    /// Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
+    /// Returns the queues whose options `namespace` and `task` match `key`, each with the subscription of the pop's
+    /// consumer group. Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
     fn members(&self, key: Key) -> Result<Members> {
         let (tenant, namespace, task, _) = &key;
         let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);

@@ -19,8 +19,8 @@ pub fn new_message_ids(at: i64, n: u64) -> u128 {
 /// Returns the id for a scheduled message that will be stored at the time `at`. The id embeds the scheduled time,
 /// because a lookup by message id searches the messages stored around the time in the id.
 pub fn new_message_id_at(at: i64) -> u128 {
-    // Do not use the session's id generator: it never goes backwards, so after one id with a future time, its later ids
-    // would have that time, too.
+    // Do not create a scheduled message's id with the session's generator: it never goes backwards, so all its later
+    // ids would embed the future delivery time, too.
     IdGenerator::new().reserve(clock::to_unix(at), 1)
 }
 
@@ -84,12 +84,13 @@ pub enum UniqueUntil {
     Started,
 }
 
-/// The phase of the transaction that appends messages to a partition. A committing transaction can also append the
-/// messages of other sessions that wait for the same partition. A running or preparing transaction appends only its own
-/// messages, because other sessions would have to wait until it ends.
+/// Whether the transaction that appends messages is still running, committing, or preparing a two-phase commit. A
+/// committing transaction can also append the messages of other sessions that wait for the same partition. Unless a
+/// transaction is about to commit, it does not store the messages of concurrent pushes along with its own, because
+/// these pushes would have to wait until it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TransactionPhase {
-    /// The transaction is running, and may continue for a long time.
+    /// The transaction that appends messages is running, and may continue for a long time.
     Running,
     Committing,
     /// The transaction is being prepared for a two-phase commit, and may stay prepared for a long time.

@@ -41,8 +41,9 @@ pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, up
     skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), upto)
 }
 
-/// Returns when `queen.wait` should tell a consumer to pop, if its group is new or has only popped by partition name.
-/// Returns the current time if the queue has messages, unless another transaction is subscribing the group.
+/// Returns the time at which `queen.wait` should tell a consumer to pop, for a group that has never popped without
+/// naming a partition. Tells the consumer to pop now if the queue has messages, unless another transaction is
+/// subscribing the group.
 pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
 }
@@ -79,7 +80,7 @@ impl Limits {
     }
 
     /// If the group has reached its concurrency limit in the partition `pid`, returns the time at which a pop should
-    /// try again. If `pid` is `None`, checks the group's concurrency limit for the whole queue.
+    /// try again. If the partition id `pid` is `None`, checks the group's concurrency limit for the whole queue.
     fn end(&self, pid: Option<i64>) -> NextDelivery {
         let Self(limits, at_work) = self;
         let limit = if pid.is_some() { limits.partition } else { limits.group };
@@ -91,7 +92,7 @@ impl Limits {
 #[derive(Clone, Copy)]
 enum Redeliveries {
     All,
-    /// Look only for messages due for redelivery now, because the caller finds future redeliveries in one lookup.
+    /// Ignore messages whose redelivery is in the future, because the caller looks them up for all partitions at once.
     Due,
 }
 
@@ -157,15 +158,17 @@ fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, 
     Ok(Some(now))
 }
 
-/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
-/// A waiting consumer has to poll, because only a commit wakes it, and a rollback does not.
+/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds. A
+/// waiting consumer has to poll for messages whose pop was rolled back, because only a commit wakes it.
 const RECHECK: i64 = 1_000_000;
 /// Interval at which a waiting consumer checks a busy partition that its group processes in parallel, in microseconds.
 /// A partition is busy while another transaction moves the group's position, or changes messages due for redelivery.
 const IN_USE_RECHECK: i64 = 50_000;
 
-/// Corrects the next delivery time `next` if it is due, but other consumers hold all the messages. A delivery hint (a
-/// row that points pops to a partition) does not prove that messages are available, because it stays during a lease.
+/// Returns the time at which a consumer can get a message, taking into account that other consumers may hold all
+/// messages that seem available. Returns the caller's estimate `next` unchanged if it is `None` or in the future. A
+/// delivery hint (a row that points pops to a partition) does not prove that messages are available, because it stays
+/// during a lease.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
     let now = clock::now();
     if next.is_none_or(|next| next > now) {
@@ -196,7 +199,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             // Ignore a delivery hint that another transaction is still inserting, because that transaction's commit
             // wakes waiting consumers if messages become available.
             None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // Check the partitions one by one, because pops can read them while another transaction is sweeping them.
+            // A concurrent pop is still finding out which partitions have messages for the group, so check each
+            // partition directly.
             None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
@@ -214,8 +218,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             None if due.in_progress.is_some() || cursor::is_being_changed(tables, group.gid, hint.pid) => {
                 Some(now + RECHECK)
             }
-            // To limit the work, tell the client to pop after `MAX_SKIPPED` partitions have turned out to be leased.
-            // The pop postpones the delivery hints of further leased partitions until their leases end.
+            // After finding `MAX_SKIPPED` leased partitions, stop searching for messages and tell the client to pop,
+            // because that pop makes later searches skip the remaining leased partitions until their leases end.
             None if leased == MAX_SKIPPED => Some(now),
             None => {
                 leased += 1;
@@ -233,7 +237,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     if earliest.is_some_and(|earliest| earliest <= now) {
         return earliest;
     }
-    // Read future delivery hints after the due ones, so as not to miss a hint that a concurrent pop is postponing.
+    // Check the partitions that are due now before those that are due later, so as not to miss a partition that a
+    // concurrent pop is postponing.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
 }

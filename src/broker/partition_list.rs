@@ -12,8 +12,9 @@ use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
-/// Maximum number of a consumer group's cursors (one per partition) to read in order to find the group's partitions.
-/// For a group with more than `MAX_CURSORS` cursors, [`PartitionList`] scans all partitions of the queue.
+/// Maximum number of a consumer group's cursors (one per partition) to read in order to list the partitions that the
+/// group has popped from. For a group with more than `MAX_CURSORS` cursors, [`PartitionList`] scans all partitions of
+/// the queue.
 const MAX_CURSORS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,7 +126,8 @@ impl<'t> PartitionList<'t> {
     }
 
     /// Returns the partitions that the group has popped from, and whose names sort after the argument `after`. Returns
-    /// `None` if the group can pop without naming a partition, or has read more than [`MAX_CURSORS`] partitions.
+    /// `None` instead of a list if the group reads all partitions of the queue, or has read more than [`MAX_CURSORS`]
+    /// partitions.
     fn popped_by_name(&self, after: &str) -> Option<Vec<Partition>> {
         let [group] = self.groups.as_slice() else { return None };
         if !self.is_of_group || group.registered {
@@ -153,8 +155,8 @@ impl<'t> PartitionList<'t> {
         max_rows: usize,
         visit: &mut dyn FnMut(&ListedPartition<'_>),
     ) -> Result<()> {
-        // A heap of the first `max_rows` partitions that the loop has found so far. The partition that sorts last is at
-        // the top of the heap, and is removed when the heap is full.
+        // Of the partitions read so far, this heap keeps the first `max_rows` in the requested sort order. The
+        // partition that sorts last is at the top of the heap, and is removed when the heap is full.
         let mut first: BinaryHeap<(i64, i64)> = BinaryHeap::new();
         each_partition(self.tables, self.queue, |partition, stored| {
             let key = match sort {
@@ -195,8 +197,8 @@ impl<'t> PartitionList<'t> {
         Ok(Some(slowest.progress(stored)))
     }
 
-    /// Calls `visit` with the details of one partition. Skips the partition and returns `false` if the list is
-    /// restricted to a consumer group that does not read the partition.
+    /// Calls `visit` with the details of one partition. Skips the partition and returns `false` if the list of
+    /// partitions is restricted to a consumer group that does not read the partition.
     fn visit(&self, partition: &Partition, visit: &mut dyn FnMut(&ListedPartition<'_>)) -> Result<bool> {
         let mut stored = StoredRange::read(self.tables, partition.pid);
         let Some(progress) = self.progress(partition, &stored)? else { return Ok(false) };

@@ -113,7 +113,8 @@ impl CountedFailure {
         let window = self.cause.failed_at.saturating_sub(i64::from(options.auto_pause_seconds) * 1_000_000);
         let since = resumed_at.max(window);
         let enough = options.auto_pause_count;
-        // `count_cause` returns 0 if the dead letter was created in a savepoint that was rolled back.
+        // If a rollback to a savepoint has removed the new dead letter, no failures are counted, so the group is not
+        // paused.
         let count = dead_letter::count_cause(&self.cause, since, enough);
         if count < i64::from(enough) {
             return;

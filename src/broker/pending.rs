@@ -1,5 +1,5 @@
-//! Keeps a transaction's pushes in memory until it commits. Pending pushes lock no partitions, and write nothing if the
-//! transaction rolls back.
+//! Keeps a transaction's pushes in memory until it commits. Pushes that are kept in memory until the commit lock no
+//! partitions, and write nothing if the transaction rolls back.
 
 use crate::broker::append::{append, forget_first_offsets};
 use crate::broker::message::{Push, Pushed, TransactionPhase, new_message_ids};
@@ -20,14 +20,15 @@ struct Pending {
     pushes: Vec<Push<'static>>,
     /// For each savepoint level that has pushes: the level, and the index of its first push in `pushes`.
     levels: Vec<(i32, usize)>,
-    /// For each partition: the next reserved message id, and how many reserved ids are left.
+    /// For each partition: the next id in the block of message ids that this transaction has reserved, and how many ids
+    /// of the block are left.
     reserved: HashMap<(u128, String, String), (u128, u64)>,
     /// Maps each deduplication key to its push's index among all pushes of this transaction, and to its message id.
     explicit: HashMap<(u128, String, String, String), (usize, u128)>,
     appended: usize,
     /// For each call of [`append_all`] inside a savepoint: a copy of the pushes that were pending before the call. A
-    /// rollback to the savepoint removes the messages that [`append_all`] has appended, so their pushes become pending
-    /// again.
+    /// rollback to the savepoint removes the messages that [`append_all`] has appended, so they must be kept in memory
+    /// to be appended again.
     flushed: Vec<Flushed>,
 }
 
@@ -111,7 +112,8 @@ pub fn discard(level: i32) {
     // may not be recognised as a duplicate of a push before the savepoint.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
-        // Pushes that were made before the savepoint, but appended after it, become pending again.
+        // If messages were pushed before the savepoint, but written to their partition after it, the rollback undoes
+        // that write, so keep them in memory to write them again.
         if let Some(first) = p.flushed.iter().position(|f| f.level >= level)
             && let Some(before) = p.flushed.drain(first..).next()
         {
@@ -140,8 +142,8 @@ pub fn clear() {
     forget_first_offsets();
 }
 
-/// Appends all pending pushes. Returns the number of stored messages. Skips pushes that turn out to be duplicates
-/// during the append, and counts them in their queue's statistics.
+/// Appends all pending pushes. Returns the number of messages that this call has written to their partitions. Skips
+/// pushes that turn out to be duplicates during the append, and counts them in their queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     if is_empty() {
         return Ok(0);

@@ -64,8 +64,8 @@ impl StoredRange {
 
 #[derive(Clone)]
 pub struct GroupProgress {
-    /// The offset up to which the group is done with all messages of the partition. In a parallel partition, messages
-    /// finish out of order, so the group may also be done with messages at higher offsets.
+    /// The offset up to which the group is done with all messages of the partition. If a partition is consumed in
+    /// parallel, messages finish out of order, so the group may also be done with messages after the offset `settled`.
     pub settled: i64,
     /// Offset of the first message that waits for a consumer, or the partition's next offset if there is none.
     pub first_pending: i64,
@@ -173,7 +173,7 @@ impl ReceivedMessages {
         let received = parallel_cursor::newest(tables, gid, pid)?.received;
         let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
         let unsettled = next.taken.iter().map(|taken| {
-            // Messages whose pop was rolled back (`taken.row == next.row`) can be delivered again at once.
+            // Messages whose pop was rolled back can be delivered again at once.
             let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
             Delivery::new(gid, pid, due_at, taken.first, taken.last)
         });
@@ -186,8 +186,9 @@ impl ReceivedMessages {
     }
 }
 
-/// Finds the slowest consumer group in a partition, whose progress is shown as the progress of the whole queue. Ignores
-/// the default group `__QUEUE_MODE__` if another group reads the partition.
+/// Finds the slowest consumer group in a partition, whose progress is shown as the progress of the whole queue. The
+/// default group `__QUEUE_MODE__` determines the progress that is shown for a partition only if no other group reads
+/// the partition.
 #[derive(Default)]
 pub struct SlowestGroup(Option<(bool, GroupProgress)>);
 

@@ -30,8 +30,9 @@ pub struct Deferred {
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
-        // A message without a deduplication key needs no duplicate check, so a cached lookup of its queue is enough.
-        // The queue cache may miss a queue created in the last second, but the queue is looked up again at commit.
+        // Without a deduplication key, the push need not search its queue for duplicates, so a possibly outdated cache
+        // entry for the queue is enough. The queue cache may miss a queue created in the last second, but the queue is
+        // looked up again at commit.
         None => queue::find_recent(tables, push.tenant, &push.queue)?,
     };
     if let Some(queue) = queue {
@@ -99,7 +100,8 @@ pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface:
     check_payload_size(item.payload)?;
     if let Err(e) = check_deadline(item.headers) {
         // An invalid deadline in the headers of a message is an error only if the queue has the option `deadlines`.
-        // Read the queue's options only after finding an invalid deadline, because invalid deadlines are rare.
+        // Check whether the queue enforces deadlines only after finding a message with an invalid one, because such
+        // messages are rare.
         let queue = queue::find_recent(tables, tenant, &item.queue)?;
         if queue.is_some_and(|queue| queue.options.deadlines) {
             return Err(e);

@@ -6,12 +6,14 @@ use crate::pg::table::Tables;
 use crate::tables::queue::Queue;
 use crate::tables::{partition, segment};
 
-/// Maximum number of segments (rows of stored messages) to read for one time interval. If an interval has more segments
-/// than this limit, subtracting its first message offset from the next interval's is faster.
+/// Maximum number of table rows to read when counting a partition's messages in one time interval. If the messages of a
+/// time interval fill more table rows than this limit, it is faster to compute their number from the offsets at the
+/// interval's start and end.
 const MAX_READ_SEGMENTS: usize = 100;
 
-/// Returns the number of messages stored in each time interval. `times` contains the boundaries of the intervals, in
-/// ascending order. Each time interval includes its start and excludes its end. Reads no payloads.
+/// Returns the number of messages stored in each time interval. `times` contains the boundaries of the time intervals
+/// in which to count messages, in ascending order. Each time interval includes its start and excludes its end. Reads no
+/// payloads.
 pub fn count_between(tables: &Tables, queue: &Queue, times: &[i64]) -> Result<Vec<i64>> {
     let mut counts = vec![0; times.len().saturating_sub(1)];
     for partition in partition::all(tables, queue.qid) {
@@ -26,7 +28,8 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);
     while let Some(from) = next.take() {
-        // The index in `times` at which the current interval ends, and the number of segments read in this interval.
+        // Track where the time interval whose messages are being counted ends (an index into `times`), and how many
+        // table rows were read for it.
         let (mut interval_end, mut segments) = (0, 0);
         segment::walk_heads(tables, pid, from, i64::MAX, |head, _| {
             if head.created_at >= end {
@@ -41,7 +44,8 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
                 counts[interval_end - 1] += head.end - head.base + 1;
                 return Ok(true);
             }
-            // This time interval has too many segments, so count its remaining messages by subtracting offsets.
+            // The messages of this time interval fill too many table rows, so stop reading them, and compute the number
+            // of remaining messages from the offset at the interval's end.
             next = segment::first_since(tables, pid, times[interval_end]);
             counts[interval_end - 1] += next.unwrap_or(log_end) - head.base;
             Ok(false)

@@ -9,8 +9,8 @@
 //!   `admin` have (`sidecar/src/auth/roles.rs`). With `JWT_ENABLED` off, the default, the sidecar asks for no token.
 //! - If the dead letter's queue has the option `requireApproval`, even an admin needs an approved replay plan that
 //!   contains the dead letter ([`check_approval`]). The author of a plan cannot approve it
-//!   (`crates/queen-core/src/replay_plan/mod.rs`). A plan's author and approver are identified by the setting
-//!   `queen.actor` or, if it is not set, by their PostgreSQL login.
+//!   (`crates/queen-core/src/replay_plan/mod.rs`). The people who plan and approve a replay are identified by the
+//!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
 use crate::broker::append::append;
 use crate::broker::dead_letter::{Replayable, replayable_payload};
@@ -94,7 +94,7 @@ impl Replayed {
 
 /// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The dead letter
 /// must be in an approved, unexpired and unfinished replay plan with this replay's destination and payload. Returns
-/// `ApprovalRequired` if the queue requires an approval, and no replay plan has approved this replay.
+/// `ApprovalRequired` if the queue requires an approval, and this replay has none.
 fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
     let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
     let queue = queue::find(tables, record.tenant, &record.queue)?;
@@ -138,7 +138,7 @@ pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> R
     let (payload, headers) = match (&original, repaired) {
         (Replayable::Payload(original), None) => (original.text.as_str(), original.headers.as_deref()),
         (Replayable::Payload(original), Some(payload)) => (payload, original.headers.as_deref()),
-        // A repair replaces the payload, so it is possible even if the original payload cannot be read.
+        // A replay with a corrected payload is possible even if the original payload cannot be read.
         (_, Some(payload)) => (payload, record.headers.as_deref().and_then(|h| std::str::from_utf8(h).ok())),
         (Replayable::Redacted, None) => return Ok(None),
         (Replayable::KeyMissing, None) => {

@@ -38,9 +38,9 @@ pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value>
     Ok(replay_plan::status(plan_id))
 }
 
-/// Replays a dead letter with an edited payload. If a replay plan was approved for this repair, marks that plan as
-/// done. Returns an error if the replay plan was changed after its approval. Returns `DeadLetterNotFound` if the dead
-/// letter does not exist. Also returns the errors of [`crate::broker::replay::replay`].
+/// Replays a dead letter with an edited payload. If a plan to replay this edited payload was approved, marks that plan
+/// as done. Returns an error if the replay plan was changed after its approval. Returns `DeadLetterNotFound` if the
+/// dead letter does not exist. Also returns the errors of [`crate::broker::replay::replay`].
 pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
     let (tenant, actor, hash) = (settings::tenant()?, settings::actor()?, payload_hash(payload.as_bytes()));
     // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
@@ -80,8 +80,8 @@ pub struct Batch {
     pub wait_ms: Option<i64>,
 }
 
-/// Ends expired replay plans, and runs one batch of the plan that has waited longest. If `tenant` is `None`, chooses
-/// from the replay plans of all tenants.
+/// Ends expired replay plans, and runs one batch of the plan that has waited longest. If `tenant` is `None`, may replay
+/// the dead letters of any tenant.
 ///
 /// One transaction commits both the replayed messages and the progress of the replay plan, so no message is lost or
 /// replayed twice. Several sessions can run replay plans at the same time, because each session locks the plan that it
@@ -104,8 +104,9 @@ pub fn end_expired_plans(tenant: Option<u128>) {
     }
 }
 
-/// Replays the next batch of a replay plan. If the plan is waiting after its canary (its first few messages), only
-/// checks whether the canary's results allow it to continue. Returns the number of attempted replays.
+/// Replays the next batch of the dead letters that a replay plan lists. If the plan is waiting after its canary (its
+/// first few messages), only checks whether the canary's results allow it to continue. Returns the number of attempted
+/// replays.
 fn run_batch(mut plan: Plan) -> i32 {
     let now = clock::now();
     let actor = plan.started_by.clone().unwrap_or_default();

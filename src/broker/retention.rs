@@ -101,7 +101,8 @@ fn passed_by_all(
             of_parallel.or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed));
         let passed = match settled {
             Some(settled) => settled,
-            // Ignore a group that pops only by partition name, and has never popped from this partition.
+            // Do not delay retention for a group that pops only by partition name, and has never popped from this
+            // partition.
             None if !group.registered => continue,
             None => start_of(tables, group, partition)?,
         };

@@ -60,8 +60,8 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     moved
 }
 
-/// Returns the sorted primary keys of the queue's partitions whose creation has committed. For each partition that is
-/// still being created, adds a delivery hint, which tells the group's pops to look for messages in it.
+/// Returns the sorted primary keys of the queue's partitions whose creation has committed. For each partition that an
+/// open transaction is creating, adds a delivery hint, which tells the group's pops to look for messages in it.
 fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) -> Vec<i64> {
     let (mut pids, mut after) = (Vec::new(), 0);
     loop {
@@ -152,7 +152,8 @@ fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRan
 fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
     let mut parallel = Vec::new();
     for &pid in pids {
-        // Lock the group's cursor first, because a concurrent pop may be turning the partition into a parallel one.
+        // Lock the group's cursor first, because a concurrent pop may be switching the partition from ordered to
+        // parallel consumption.
         let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
         if parallel_cursor::newest(tables, group.gid, pid).is_some() {
             if let LockedCursor::Missing = locked {
@@ -200,7 +201,8 @@ fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: 
 pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
-        // Skip queues to which the group is not subscribed, because `set_start` takes a lock for each queue.
+        // Skip queues to which the group is not subscribed, because changing the group's start time takes a lock for
+        // each queue.
         if subscription::find(tables, queue.qid, group_name).is_some() {
             changed += i64::from(set_start(tables, &queue, group_name, start_at));
         }

@@ -47,8 +47,8 @@ impl ClaimedSegment {
         }
     }
 
-    /// Returns an upper bound for the total [`size`] of the segment's messages. `raw` is the segment's uncompressed
-    /// size, as returned by [`ClaimedSegment::check`].
+    /// Returns an upper bound for the total [`size`] of the messages in this segment (table row). `raw` is the
+    /// segment's uncompressed size, as returned by [`ClaimedSegment::check`].
     pub fn counted_bytes(&self, raw: usize) -> usize {
         match &self.content {
             Content::Stored(stored) => raw + stored.frames as usize * ID_BYTES,

@@ -116,7 +116,7 @@ pub fn acks_of_reached(
     let delay = first_failure.min().and_then(|(_, delay)| delay);
     consumer.settle(cursor, lease, &items, delay, Some(&span), |offset| {
         // A dead letter gets the error text from its message's acknowledgment or, if that has none, from the first
-        // acknowledgment that has one.
+        // acknowledgment in the list `acks` that has one.
         let at = items.iter().position(|i| i.position == Position::Offset(offset) && i.status != Status::Completed);
         let own = at.and_then(|i| acks.get(i));
         let text = own.and_then(|a| a.error).or_else(|| acks.iter().find_map(|a| a.error));
@@ -183,7 +183,8 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         let item = Acknowledgment { position: Position::Offset(end), status: Status::Completed };
         consumer.settle(held.cursor, Some(lease), &[item], None, None, |_| Reported::default())?;
     }
-    // Also look for the lease in parallel partitions, because an ordered one may have become parallel since the pop.
+    // Also look for the lease in partitions that are consumed in parallel, because the queue option `parallel` may have
+    // been turned on since the pop.
     if completed == 0 || leased_from == LeasedFrom::Any {
         completed += parallel::complete_lease(tables, tenant, lease)?;
     }
@@ -199,8 +200,8 @@ pub struct Held {
     pub group: Subscription,
 }
 
-/// Locks the cursor of a group in a partition. Returns `None` if `lease` is not the group's current lease on the
-/// partition, or belongs to another tenant.
+/// Locks a group's cursor, the row with its position in a partition. Returns `None` if `lease` is not the group's
+/// current lease on the partition, or belongs to another tenant.
 pub fn held(tables: &Tables, tenant: u128, lease: u128, gid: i64, pid: i64) -> Result<Option<Held>> {
     let Some(partition) = partition::by_pid(tables, pid) else { return Ok(None) };
     let Some(queue) = queue::by_qid(tables, partition.qid)?.filter(|q| q.tenant == tenant) else { return Ok(None) };
@@ -332,9 +333,9 @@ impl Consumer<'_> {
                     return Ok(Position::Offset(offset));
                 }
                 let found = find_message::find(self.tables, self.partition.pid, ack.transaction_id)?;
-                // Without a lease, the group may acknowledge any message after its cursor. With a lease, the group may
-                // not acknowledge messages beyond the leased ones. With conflation (only a partition's newest message
-                // is delivered), the group may also acknowledge the older, skipped messages.
+                // If the group holds no lease on the partition, it may acknowledge any message after its cursor. With a
+                // lease, the group may not acknowledge messages beyond the leased ones. With conflation (only a
+                // partition's newest message is delivered), the group may also acknowledge the older, skipped messages.
                 let free = if cursor.lease.is_none() { i64::MAX } else { after };
                 let above = found.iter().map(|f| f.offset).find(|&o| o > cursor.committed && o <= free);
                 let below = found.iter().map(|f| f.offset).find(|&o| o <= cursor.committed);
@@ -432,8 +433,8 @@ impl<'s> Span<'s> {
         Ok(Some(Found { frame, stored_at: stored.created_at }))
     }
 
-    /// Returns whether the message at `offset` has this transaction id. Different transaction ids can have the same
-    /// hash, so this function compares the transaction ids themselves.
+    /// Returns whether the message at `offset` has this transaction id (deduplication key). Different transaction ids
+    /// can have the same hash, so this function compares the transaction ids themselves.
     fn confirm(&self, offset: i64, wanted: &str) -> Result<bool> {
         let Some((base, stored, segment, cell)) = self.at(offset) else { return Ok(false) };
         let opened = match cell.get() {
@@ -485,8 +486,8 @@ fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Result<
             })?;
             Ok::<_, Error>(stored.last().is_some_and(|last| last.end() >= from))
         };
-        // If the segment with the first leased message is cached, read it by its exact start offset. Search the table
-        // for the first leased message if its segment is not cached, or was deleted after it was cached.
+        // If the segment (table row) with the first leased message is cached, read it by its exact start offset. Search
+        // the table for the first leased message if its segment is not cached, or was deleted after it was cached.
         let found = match segment_cache::base_of(pid, from) {
             Some(base) => walk(base)?,
             None => false,

@@ -9,16 +9,16 @@ use queen_core::seen_transactions::SeenTransactions;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds.
-/// Messages appended over 24 hours before the client's last snapshot never count as new, because their XIDs could look
-/// recent after a wraparound. XIDs do not wrap around within 24 hours.
+/// Maximum time that [`committed_since`] expects between the append of a message and its commit, in microseconds. A
+/// client that polls for newly committed messages gets none that were appended over 24 hours before its previous poll,
+/// because their XIDs could look recent after a wraparound. XIDs do not wrap around within 24 hours.
 const MAX_TRANSACTION_TIME: i64 = 24 * 3600 * 1_000_000;
 
 /// The newest messages that were committed since the previous call of [`committed_since`].
 pub struct NewMessages {
     /// The partition id and the offset of each message.
     pub addresses: Vec<(u128, i64)>,
-    /// Number of new messages that were left out of `addresses` because of `max_rows`.
+    /// Number of new messages that were left out of the result because of the limit `max_rows`.
     pub skipped: i64,
     /// A snapshot of the transactions that have ended so far, which the caller passes to its next call of
     /// [`committed_since`] to get only newer messages.

@@ -38,8 +38,9 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time until the next search for due messages, if another session is already appending them to their queues.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The pause
-/// grows with the timer's lateness: a timer that is 5 seconds late is retried after 5 seconds.
+/// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The later
+/// a scheduled message is, the longer queen waits after failing to append it: a message that is 5 seconds late is
+/// retried after 5 seconds.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
 /// Minimum time between two searches for due timers that start at the beginning of the index, in microseconds. Slow
@@ -47,11 +48,12 @@ const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
 
 thread_local! {
-    /// The earliest due time that this session's next search for timers covers, and the time of its next full search.
+    /// Two times: the lower bound on `due_at` for this session's next index scan for timers, and when the session next
+    /// scans without that bound.
     ///
     /// Most searches for due timers skip the beginning of the index, where deleted rows pile up while an old snapshot
-    /// blocks VACUUM. An occasional full search is needed, because a slow transaction can commit a timer whose due time
-    /// lies in the skipped part of the index.
+    /// blocks VACUUM. The index of timers must sometimes be scanned from the beginning, because a slow transaction can
+    /// commit a timer whose due time is long past.
     static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
 }
 
@@ -115,7 +117,8 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
 pub struct Applied {
     pub queue: String,
     pub key: String,
-    /// The scheduled message's deduplication key, or the one in the request if a cancellation has found no message.
+    /// The scheduled message's `transaction_id` or, if the client tried to cancel a message that does not exist, the
+    /// `transaction_id` in its request.
     pub transaction_id: Option<String>,
     /// The scheduled message, or `None` if the operation cancels a message.
     pub scheduled: Option<Scheduled>,
@@ -123,7 +126,7 @@ pub struct Applied {
     pub existed: bool,
 }
 
-/// Schedules and cancels messages. Returns the results in the order of the operations.
+/// Schedules and cancels messages. Returns one result for each element of `operations`, in the same order.
 ///
 /// # Errors
 /// Returns `TimersBadRequest` if an operation is invalid, and passes on the other errors of [`schedule`].
@@ -212,7 +215,8 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     }
     let now = clock::now();
     let (mut from, mut full_search_at) = SEARCH_FROM.get();
-    // Also search all timers if the system clock was set back, because a partial search would start in the future.
+    // If the system clock was set back, scan the index of timers from the beginning, because the scan would otherwise
+    // start at a due time that is now in the future.
     let is_full_search = now < from || now >= full_search_at;
     if is_full_search {
         from = i64::MIN;

@@ -97,8 +97,8 @@ fn run_operations(
     let timers = timers.into_iter().enumerate().map(|(position, applied)| Done::Timer { position, applied });
     let mut results = Vec::new();
     // To avoid deadlocks, lock scheduled messages first, then the cursors of consumer groups, then partitions. A
-    // transaction that calls `queen.ack` and `queen.push` also locks partitions last, because it appends the pushed
-    // messages when it commits.
+    // transaction that calls `queen.ack` and `queen.push` likewise locks cursors before partitions, because it appends
+    // the pushed messages when it commits.
     let requests: Vec<_> = acks.iter().map(|(group, (_, items))| (group.as_str(), items.as_slice())).collect();
     for ((positions, _), of_group) in acks.values().zip(settle_all(&tables, tenant, &requests, |_, e| e)?) {
         for (position, acknowledged) in positions.iter().zip(of_group) {
@@ -139,9 +139,10 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
     Undone { reason: "ack_rejected", error }
 }
 
-/// Guesses the lease id for an acknowledgment that has none. The first choice is the consumer group's current lease on
-/// the partition, if the client has listed it in `required_leases`, or has listed no leases and reports success. The
-/// fallback for a missing lease id is the id in `required_leases`, if that list has exactly one distinct id.
+/// Guesses the lease id for an acknowledgment that has none. An acknowledgment without a lease id applies to the
+/// consumer group's current lease on the partition if the client has listed that lease in `required_leases`, or if that
+/// list is empty and the message was processed successfully. As a fallback, if the client's list `required_leases` has
+/// exactly one distinct lease id, an acknowledgment without a lease id gets that one.
 fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();

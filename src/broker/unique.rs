@@ -1,4 +1,5 @@
-//! Implements the push option `unique_until`, which drops duplicates until the original is delivered or settled.
+//! Implements the push option `unique_until`, which drops duplicates until the original is delivered or, alternatively,
+//! until all groups are done with it.
 
 use crate::broker::find_message::{self, Found};
 use crate::broker::message::UniqueUntil;
@@ -19,7 +20,7 @@ use queen_core::segment::transaction_hash;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Waiting,
-    /// A consumer has got the message, perhaps in a transaction that is still running.
+    /// A consumer has got the message that a push would duplicate, perhaps in a transaction that is still running.
     Started,
     /// The group has processed or skipped the message, or has made it a dead letter.
     Settled,
@@ -63,7 +64,7 @@ pub fn original(
         }
         let is_settled = !all.is_empty() && all.iter().all(|&one| one == Progress::Settled);
         if is_settled && caller != Caller::Push {
-            // All consumer groups have settled the message, so remove it from the deduplication table, where lookups
+            // All consumer groups are done with the message, so remove it from the deduplication table, where lookups
             // would get slow if producers reuse a deduplication key often.
             transaction_id::delete(tables, partition.pid, transaction_hash(wanted), message.offset);
         }

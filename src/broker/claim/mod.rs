@@ -36,7 +36,7 @@ pub struct ClaimRequest {
     pub messages: i64,
     pub bytes: usize,
     /// Whether the field `bytes` is a strict size limit, which only the pop's first message may exceed. If
-    /// `exact_bytes` is false, the messages of the last segment that the pop reads may take it over its size limit.
+    /// `exact_bytes` is false, a pop may exceed its size limit by the messages in the last table row that it reads.
     pub exact_bytes: bool,
     pub has_messages: bool,
     /// Whether the pop has left a message in the queue because the message would exceed the pop's size limit.
@@ -93,7 +93,8 @@ pub struct Batch {
     /// How often the first message of the batch has failed. Only the first message of a batch can have failed before.
     pub failures: i32,
     /// How many times consumers have returned the batch's first message to the queue without reporting a failure. The
-    /// field `deferrals` is 0 unless the partition is consumed in parallel.
+    /// number of times that a message was returned to the queue is always 0 unless its partition is consumed in
+    /// parallel.
     pub deferrals: i32,
     pub segments: Vec<ClaimedSegment>,
     /// Uncompressed size of the table rows that contain the claimed messages, in bytes.
@@ -119,14 +120,14 @@ pub enum Claim {
 #[derive(Clone, Copy)]
 pub enum FoundBy<'a> {
     /// The pop has followed a delivery hint, a row that says that the partition may have messages. If the pop claims no
-    /// messages, the caller of [`claim`] decides whether to keep the partition's delivery hint.
+    /// messages, the caller of [`claim`] decides whether later pops must still visit the partition.
     Hint(&'a DueHint, IfLeased),
     /// The client has named the partition, or the pop is checking all partitions of the queue.
     NameOrSweep,
 }
 
 /// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the table row with
-/// the first message to deliver is damaged. A claim that returns an error writes nothing to the database.
+/// the first message to deliver is damaged. If this function returns an error, it has written nothing to the database.
 pub fn claim(
     tables: &Tables,
     queue: &Queue,
@@ -169,11 +170,13 @@ pub fn claim(
 }
 
 /// Moves a group's cursor past the messages that retention has deleted, and returns whether it wrote the cursor. Call
-/// this function before deleting the partition's delivery hint. A concurrent push that sees the old cursor assumes that
-/// the hint still exists, so pops would miss its messages.
+/// this function before deleting the delivery hint that points pops to the partition. A concurrent push that sees a
+/// group lag behind assumes that the group still has a delivery hint for the partition and writes none, so pops would
+/// miss the pushed messages.
 fn skip_trimmed(tables: &Tables, cursor: &mut Cursor, missing: bool) -> bool {
     let trimmed = segment::trimmed(tables, cursor.pid);
-    // If retention has deleted messages, also write a consumer group's cursor that exists only in memory so far.
+    // If the group has no stored cursor in the partition, and starts right after the messages that retention has
+    // deleted, store its cursor although it does not move.
     let behind = cursor.committed < trimmed || (missing && trimmed >= 0 && cursor.committed == trimmed);
     if behind {
         cursor.committed = trimmed;
@@ -260,7 +263,7 @@ impl Claiming<'_> {
     }
 
     /// Finds the messages after the consumer group's cursor that can be delivered now. Turns undeliverable messages
-    /// into dead letters, and moves the group's cursor past them without storing it.
+    /// into dead letters, and moves the group's cursor past them in memory only.
     fn deliverable(&self, cursor: &mut Cursor, filed: &mut FiledCount, now: i64) -> Result<Deliverable> {
         let Claiming { tables, queue, partition, group, request, .. } = *self;
         let trimmed = segment::trimmed(tables, partition.pid);
@@ -338,22 +341,25 @@ enum Deliverable {
 }
 
 impl PartitionReader<'_> {
-    /// Reads the partition's messages in order, one segment at a time, until the pop has enough.
+    /// Reads the partition's messages in order, one table row at a time, until the pop has enough.
     fn in_order(&self, request: &ClaimRequest) -> Result<Deliverable> {
         let PartitionReader { tables, pid, from, trimmed, now, delay } = *self;
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let mut bytes = 0;
         let mut later = None;
         let mut cut = i64::MAX;
-        // If the first segment to deliver is cached, start reading at its first offset, which saves two index scans.
+        // If the table row with the first message to deliver is cached, start reading at the offset of that row's first
+        // message, which saves two index scans.
         let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
         segment::walk_heads(tables, pid, start, from.saturating_add(request.messages - 1), |head, load| {
-            // Skip segments that the group has finished: the segment cache can be stale if the extension was recreated.
+            // A cached offset is stale if the extension was recreated, so the scan may start too early and must skip
+            // messages that the group has finished.
             if head.end < from {
                 return Ok(true);
             }
             let visible = head.created_at + delay;
-            // Without a delivery delay, ignore creation times, which can be in the future after a clock change.
+            // Unless the queue delays its messages, deliver them whatever their creation time, which can be in the
+            // future after a clock change.
             if delay > 0 && visible > now {
                 later = Some(visible);
                 return Ok(false);
@@ -395,7 +401,8 @@ impl PartitionReader<'_> {
         let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
             return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
         };
-        // The first segment read may begin before the group's next offset, or after it if retention deleted messages.
+        // The first segment (row with messages) that the pop has read may begin before the group's next offset, or
+        // after it if retention deleted messages.
         let first = from.max(oldest.base);
         let last = newest.end.min(first + request.messages - 1).min(cut);
         let written_at = oldest.created_at;

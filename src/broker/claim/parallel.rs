@@ -26,7 +26,7 @@ use queen_core::parallel::{Received, Writer};
 /// Time until pops retry a redelivery that failed because the stored messages are damaged, in microseconds.
 const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 
-/// Claims new messages and due redeliveries of a parallel partition for a consumer group.
+/// Claims new messages and due redeliveries for a group that consumes the partition in parallel.
 pub(super) fn claim(claiming: &Claiming<'_>) -> Result<Claim> {
     let (gid, pid) = (claiming.group.gid, claiming.partition.pid);
     if !share(Creation::MoveParallelCursor(gid), IfLocked::Skip) {
@@ -59,8 +59,9 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     Ok(pop.end())
 }
 
-/// Maximum number of rows of the table `delivery` among which [`settle_unreceived`] divides the messages that wait
-/// before a cancelled message. Only one consumer at a time can lock a row, so more rows let more consumers work.
+/// When `queen.cancel` moves a group's cursor past unread messages, [`settle_unreceived`] lists them for later pops in
+/// at most this many rows of the table `delivery`. Only one consumer at a time can lock a row of the table `delivery`,
+/// so spreading messages over more rows lets more consumers work.
 const MAX_EARLIER_ROWS: i64 = 100;
 
 /// Marks the message at `offset` as finished before any consumer of the group has popped it. Records the unread
@@ -121,8 +122,8 @@ struct ParallelPop<'a> {
 
 impl<'a> ParallelPop<'a> {
     /// Reads the group's cursor. If a transaction that popped messages was rolled back, makes these messages available
-    /// again. Returns `None` if the group's position must first be copied from the table `cursor` to the table
-    /// `parallel_cursor`, but another transaction has locked the row to copy.
+    /// again. Returns `None` if the group is switching from ordered to parallel consumption, but another transaction
+    /// has locked the group's old cursor.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -223,8 +224,8 @@ impl<'a> ParallelPop<'a> {
                 self.not_before = Some(time);
             }
             Ok(Deliverable::Nothing) => {
-                // Move the group's cursor past messages that retention has deleted. A push may write no delivery hint
-                // for a group that has not caught up, so a group whose cursor stayed behind could miss new messages.
+                // Move the group's cursor past messages that retention has deleted. A group whose cursor still pointed
+                // at deleted messages would seem to have a backlog, so pushes might not tell it about new messages.
                 self.after.take_upto(cursor.committed.max(segment::trimmed(tables, partition.pid)));
             }
             // If the new messages are corrupt, still return the redeliveries, and let the next pop report the error.
@@ -332,7 +333,7 @@ impl<'a> ParallelPop<'a> {
     fn end(mut self) -> Claim {
         let Claiming { tables, partition, group, .. } = *self.claiming;
         let has_taken = self.after.taken.iter().any(|taken| taken.row == self.after.row);
-        // Create the group's cursor even if the pop found nothing, because pushes may write no delivery hint for a
+        // Create the group's cursor even if the pop found nothing, because pushes might not announce new messages to a
         // group that has no cursor in the partition.
         if has_taken || self.is_new {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);

@@ -42,8 +42,8 @@ enum Cause {
     Deliveries(i32),
 }
 
-/// Returns whether a batch may contain undeliverable messages. Compares only the batch's first message with the limit
-/// `maxDeliveries`, because no later message has been delivered more often.
+/// Returns whether a batch may contain messages that have expired or were delivered too often. Compares only the
+/// batch's first message with the limit `maxDeliveries`, because no later message has been delivered more often.
 pub(super) fn is_possible(options: &QueueOptions, cursor: &Cursor, found: &Messages) -> bool {
     options.deadlines
         || (options.max_deliveries > 0 && cursor.deliveries.attempts_of(found.first) >= options.max_deliveries)

@@ -95,7 +95,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
 }
 
 /// Returns the `delivery` rows of the messages that a consumer group has leased in a partition, ignoring expired
-/// leases. If a lease id is given, returns only the rows of that lease.
+/// leases. If a lease id is given, returns only the `delivery` rows of that lease's messages.
 fn leased(tables: &Tables, gid: i64, pid: i64, lease: Option<u128>, now: i64) -> Vec<Delivery> {
     let mut leased = match lease {
         Some(lease) => delivery::of_lease(tables, lease),
@@ -143,8 +143,8 @@ fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>
 }
 
 impl Consumer<'_> {
-    /// Applies the acknowledgment of one message. The caller must remove that message from its `delivery` row, and keep
-    /// the row's unacknowledged messages.
+    /// Applies the acknowledgment of one message. The caller must remove the acknowledged message from its `delivery`
+    /// row, and keep the row's unacknowledged messages.
     fn settle_one(
         &self,
         delivery: &Delivery,
