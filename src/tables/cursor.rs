@@ -22,7 +22,8 @@ use std::collections::HashSet;
 pub struct Cursor {
     pub gid: i64,
     pub pid: i64,
-    /// Sequence number of the cursor's row. If a cursor has several rows, the one with the highest `seq` is current.
+    /// A number that grows with each new row of the same cursor. If a cursor has several rows, the one with the highest
+    /// `seq` is current.
     seq: i64,
     /// The offset up to which the group has finished with all messages, or -1 if it has finished with none.
     pub committed: i64,
@@ -34,13 +35,14 @@ pub struct Cursor {
     pub failing_since: Option<i64>,
     /// Earliest time at which a failed message may be retried, or `None` if no retry is being delayed.
     pub not_before: Option<i64>,
-    /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. The field
-    /// `hint_at` may be outdated, because another transaction may have changed or deleted the delivery hint.
+    /// The due time of the delivery hint, the row that tells the group's pops when to check this partition. The
+    /// delivery hint that a cursor refers to may no longer exist, because another transaction may have replaced or
+    /// deleted it.
     pub hint_at: Option<i64>,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
-    /// The lease id for the index that finds cursors by lease, or `None` if there is no lease or its id already encodes
-    /// this cursor's `gid` and `pid`.
+    /// The lease id for the index that finds cursors by lease, or `None` if there is no lease or the lease id already
+    /// encodes this cursor's group and partition.
     indexed_lease: Option<u128>,
 }
 
@@ -71,9 +73,8 @@ impl Cursor {
         self.lease.as_ref().filter(|l| l.expires_at > self.lease_clock(now))
     }
 
-    /// Returns the time to use as "now" when checking whether the lease has expired. If this transaction has created or
-    /// renewed the lease, the returned time is always before the lease's end, because no other consumer can lock the
-    /// group's cursor meanwhile.
+    /// Returns the time to use as "now" when checking whether the lease has expired. A lease that this transaction has
+    /// created or renewed never counts as expired, because no other consumer can lock the group's cursor meanwhile.
     pub fn lease_clock(&self, now: i64) -> i64 {
         match &self.lease {
             Some(lease) if self.is_own_lease() => now.min(lease.expires_at - 1),
@@ -87,8 +88,9 @@ impl Cursor {
         OWN_LEASES.with_borrow(|own| own.contains(&(self.gid, self.pid, lease.id)))
     }
 
-    /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. A registered group
-    /// has a delivery hint for this partition that is due no later than the returned time.
+    /// Returns when the group's lease or its pause before a retry ends, or `None` if it has neither. If the group can
+    /// pop without naming a partition, it has a delivery hint for this partition that is due no later than the end of
+    /// its lease or retry pause.
     pub fn hinted_at(&self) -> Option<i64> {
         self.lease.as_ref().map(|lease| lease.expires_at).or(self.not_before)
     }
@@ -99,9 +101,9 @@ impl Cursor {
         self.hinted_at().filter(|&time| time > now)
     }
 
-    /// Returns when the group's running lease or retry pause ends, but only if the delivery hint recorded in this
-    /// cursor ([`Cursor::hint_at`]) is due at `due_at`. While a lease or retry pause blocks a partition, pops can skip
-    /// the partition without rewriting its delivery hint.
+    /// Returns when the group's running lease or retry pause ends, or `None` unless `due_at` is the time of the
+    /// delivery hint that this cursor refers to ([`Cursor::hint_at`]). While a lease or retry pause blocks a partition,
+    /// pops can skip the partition without writing to a table.
     pub fn keeps_hint(&self, due_at: i64, now: i64) -> Option<i64> {
         self.busy_until(now).filter(|_| self.hint_at == Some(due_at))
     }
@@ -210,7 +212,7 @@ pub fn forget_own_leases() {
     });
 }
 
-/// Clears the cached positions of the newest row of each cursor, because a rollback may have removed these rows.
+/// Forgets which row of each consumer group's cursor is the newest, because a rollback may have removed that row.
 pub fn forget_places() {
     LAST_SEQ.with(NewestRowCache::clear);
 }
@@ -293,8 +295,9 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
                 has_new_version = true;
                 any |= drained(&newer);
             }
-            // If the updating transaction has just ended, the scan finds no new version of the group's cursor. When in
-            // doubt, report that the group may have caught up, which costs at most an extra delivery hint.
+            // This index scan can miss a new version of the group's cursor if the transaction that wrote it has just
+            // ended. If the group's newest position is unknown, assume that it has caught up, which at worst makes a
+            // pop check the partition in vain.
             any |= !has_new_row && !has_new_version;
         }
         any

@@ -99,8 +99,9 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The values of the indexed column [`kind`] that this dead letter's error would have in each failure class (such
-    /// as transient). All failure classes are searched, because one error may be classified differently over time.
+    /// The index keys ([`kind`]) by which to find dead letters with the same error as this one, whichever failure class
+    /// (such as transient) they have. All failure classes are searched, because one error may be classified differently
+    /// over time.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,
@@ -117,7 +118,8 @@ impl Cause {
 }
 
 /// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, but stops at the
-/// limit given in `enough`. Returns 0 if the dead letter with the id `cause.id` no longer exists.
+/// limit given in `enough`. The count is 0 if the dead letter whose cause is being counted (`cause.id`) no longer
+/// exists.
 pub fn count_cause(cause: &Cause, since: i64, enough: i32) -> i64 {
     // Run one index scan per pair of the columns `kind` and `status`, so that each scan can start at the time `since`.
     let statement = "SELECT count(*) FROM (SELECT FROM unnest($2::uuid[]) k (kind) CROSS JOIN unnest($3::text[]) s (status) \
@@ -202,7 +204,8 @@ pub struct Page {
     pub skip: i32,
 }
 
-/// If [`list`] expects to read at most this many entries of the index on `kind`, it prefers that to a scan by time.
+/// If [`list`] expects to read at most this many entries of the index on the kind of failure (`kind`), it prefers that
+/// to a scan by time.
 const CHEAP_ENTRIES: i64 = 5_000;
 
 /// Returns the dead letters that match a filter, newest failure first.

@@ -49,8 +49,8 @@ pub struct Record {
 pub const NOT_REDACTED: &str = "none";
 /// The value of the column `redaction` if sensitive data is hidden in the payload, headers, error and reason.
 pub const REDACTED: &str = "redacted";
-/// The value of the column `redaction` if the payload is complete but encrypted, and sensitive data is hidden in the
-/// headers, error and reason.
+/// Marks a dead letter whose whole payload is stored encrypted, and whose headers, error and reason are stored without
+/// sensitive data (column `redaction`).
 pub const ENCRYPTED: &str = "encrypted";
 /// The status of a new dead letter, until its replay is approved or done, or until an operator discards it.
 pub const PENDING: &str = "pending";
@@ -61,8 +61,8 @@ pub(super) const COLUMNS: &str = "r.id, r.tenant, r.qid, r.queue, r.partition, r
     r.enqueued_at, r.first_failed_at, r.failed_at, r.is_encrypted, r.failure_class, r.error_code, r.fingerprint, \
     r.payload_hash, r.attempts, r.retry_policy, r.traceparent, r.redaction, r.status, r.hops";
 
-/// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and fingerprint.
-/// The statistics table `dlq_tally` counts dead letters by their column `kind`.
+/// Returns the kind of a dead letter: a hash of its tenant, queue, group, failure class, error code and the fingerprint
+/// of its error text. The statistics table `dlq_tally` counts dead letters by their column `kind`.
 pub(super) fn kind(r: &Record) -> u128 {
     let parts = [&r.queue, &r.group, &r.class, &r.code, &r.fingerprint];
     let mut named = Vec::with_capacity(16 + parts.iter().map(|part| part.len() + 1).sum::<usize>());

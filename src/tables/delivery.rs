@@ -1,5 +1,6 @@
 //! A delivery is a table row with the offsets of consecutive messages that a consumer group has received, but not
-//! settled. Deliveries exist only for parallel partitions, on which several consumers of a group work at once.
+//! settled. The table `delivery` has rows only for parallel partitions, on which several consumers of a group work at
+//! once.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -31,7 +32,7 @@ pub struct Delivery {
     /// failure.
     pub deferrals: i32,
     pub failing_since: Option<i64>,
-    /// Whether this session's current transaction has written the delivery's row.
+    /// Whether this session's current transaction has written this row of the table `delivery`.
     pub is_own: bool,
     /// Physical position of the delivery's table row, or `None` if the delivery is not stored yet.
     pub tid: Option<Tid>,
@@ -117,7 +118,7 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
     }
 }
 
-/// Returns the deliveries that belong to a lease, in the order in which transactions must lock them.
+/// Returns the rows that list a lease's messages, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
     all(tables, 1, &[eq(1, Value::Uuid(lease))])
 }
@@ -156,11 +157,12 @@ fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     found
 }
 
-/// Each scan for messages to redeliver reaches back at least this many microseconds before the previous scan began. A
-/// row inserted more than `MAX_WRITE_DELAY` after its due time may be missed until a scan reads all due rows.
+/// Each index scan for messages to redeliver starts at a due time at least this many microseconds before the previous
+/// scan began. If a redelivery is recorded more than `MAX_WRITE_DELAY` after it was due, pops may miss it until one of
+/// them scans the index from the start.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans that read all of a group's due deliveries in a partition, in microseconds. A backend
-/// spaces slow full scans of the deliveries further apart, so that they take at most 5% of its time.
+/// Minimum time between two scans that read all of a group's due redeliveries in a partition, in microseconds. A
+/// backend spaces slow full scans of the table `delivery` further apart, so that they take at most 5% of its time.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 /// The lower bound on `due_at` for this backend's next index scan for messages to redeliver. Most scans skip the oldest
@@ -182,7 +184,7 @@ pub fn forget_scan_starts() {
     FIRST_LEASE.set((0, 0));
 }
 
-/// The messages of a parallel partition that can be redelivered now.
+/// The messages that can be redelivered now in a partition that is consumed in parallel.
 #[derive(Default)]
 pub struct Due {
     pub deliveries: Vec<Delivery>,
@@ -191,8 +193,8 @@ pub struct Due {
     pub more: bool,
 }
 
-/// Returns at most `limit` deliveries of the partition whose messages the consumer group may receive again, with the
-/// longest overdue first.
+/// Returns at most `limit` rows of the table `delivery` whose messages the group may get again from this partition,
+/// with the longest overdue first.
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     let started = clock::now();
     let known = SCAN_STARTS.with_borrow(|starts| starts.get(&(gid, pid)).copied().unwrap_or_default());
@@ -269,7 +271,7 @@ impl AtWork {
 }
 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
-/// Waiting consumers must poll for rollbacks, because a rollback does not wake them.
+/// Waiting consumers must poll for messages whose pop was rolled back, because a rollback does not wake them.
 const RECHECK: i64 = 1_000_000;
 
 thread_local! {
@@ -287,8 +289,8 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
-    // Scan the deliveries twice, because a scan without a snapshot may miss a delivery whose lease is being renewed,
-    // and a scan with a snapshot misses deliveries that are not committed yet.
+    // Scan the table `delivery` twice, because a scan without a snapshot may miss a lease that is being renewed, and a
+    // scan with a snapshot misses leases that are not committed yet.
     for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
         let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
         while let Some(delivery) = read(&mut scan) {
@@ -326,7 +328,8 @@ pub fn remove_orphans() -> i64 {
     subscription::delete_rows_without_group("delivery") + partition::delete_rows_without_partition("delivery")
 }
 
-/// Deletes all of a group's deliveries in one partition, after waiting for transactions that are changing them.
+/// Deletes the rows that track a group's unfinished messages in one partition, after waiting for transactions that are
+/// changing them.
 pub fn remove_all(tables: &Tables, gid: i64, pid: i64) {
     loop {
         let found = of_partition(tables, gid, pid);

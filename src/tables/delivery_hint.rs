@@ -1,10 +1,11 @@
-//! Stores delivery hints, which tell pops in which partitions a consumer group may find messages, and from which time
-//! on. Only `broker/delivery_hints.rs` writes delivery hints.
+//! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
+//! messages, and from which time on. Only `broker/delivery_hints.rs` writes to the table `ready`.
 //!
-//! While an old snapshot blocks VACUUM, deleted hints pile up and slow down index scans. To skip deleted hints, each
-//! backend remembers when a group's oldest remaining hint is due, and starts its next index scan there. Skipping the
-//! oldest index entries misses no new hints, because new hints are not dated in the past. From time to time, a backend
-//! scans all hints of a group, because it could otherwise miss one after the system clock was set back.
+//! While an old snapshot blocks VACUUM, deleted rows pile up in the table `ready` and slow down index scans. To skip
+//! deleted rows, each backend remembers the timestamp of a group's oldest remaining row, and starts its next index scan
+//! there. Skipping the index entries with the oldest timestamps misses no new rows, because new rows are not dated in
+//! the past. From time to time, a backend scans all of a group's delivery hints, because it could otherwise miss a
+//! partition with messages after the system clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
@@ -15,15 +16,17 @@ use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
-/// Maximum time, in microseconds, by which a new delivery hint may be overdue when other sessions can first see it.
+/// Maximum time, in microseconds, by which the column `due_at` of a new delivery hint may lie in the past when other
+/// sessions can first see the row.
 const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans of all of a group's hints, in microseconds. If scanning all hints is slow, a backend
-/// does so less often, to spend at most 5% of its time on it.
+/// Minimum time between two full index scans for the partitions that have messages for a group, in microseconds. If
+/// scanning the index from its start is slow, a backend does so less often, to spend at most 5% of its time on it.
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Default)]
 struct ScanStart {
-    /// None of the group's delivery hints is due before this time, so the next index scan can start here.
+    /// None of the group's rows in the table `ready` has an earlier timestamp than this, so the next index scan can
+    /// start here.
     from: i64,
     full_scan_at: i64,
 }
@@ -31,7 +34,7 @@ struct ScanStart {
 struct HintScan {
     gid: i64,
     started: i64,
-    /// This index scan skips delivery hints that are due before this time.
+    /// This index scan skips the rows whose column `due_at` is before this time.
     from: i64,
     start: ScanStart,
 }
@@ -44,7 +47,7 @@ impl HintScan {
         HintScan { gid, started, from, start }
     }
 
-    /// Remembers that the next scan of the group's delivery hints can skip those due before the time `lowest`.
+    /// Remembers that the group's next index scan can skip the rows whose column `due_at` is before the time `lowest`.
     fn end(self, lowest: i64) {
         let ended = clock::now();
         let full_scan_at = match self.from {
@@ -60,22 +63,26 @@ impl HintScan {
     }
 }
 
-/// A scan of delivery hints that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
+/// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: i64 = 500;
 /// Approximate duration of an index lookup for one consumer group, in microseconds.
 const LOOKUP_TIME: i64 = 5;
-/// How many microseconds ahead [`earliest_of_all`] searches for hints if searching all future hints is too slow.
+/// How many microseconds ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
+/// slow.
 const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
     static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
-    /// For each group with slow hint scans, until when [`earliest_of_all`] reads only the hints due within a second.
+    /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
+    /// messages that are due within a second.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
-    /// Until when [`next_group`] stops scanning delivery hints to save time, and whether its last scan was slow.
+    /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
+    /// its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
 }
 
-/// Makes this backend scan each group's hints from the beginning, because a rollback may have restored deleted hints.
+/// Makes this backend scan each group's delivery hints from the start of the index, because a rollback may have
+/// restored deleted hints.
 pub fn forget_scan_starts() {
     SCAN_STARTS.with_borrow_mut(HashMap::clear);
 }
@@ -85,7 +92,8 @@ pub fn forget_scan_starts() {
 pub struct Hint {
     pub tid: Tid,
     pub due_at: i64,
-    /// The partition's id, or a negative number if pops must check a range of partitions (see [`Hint::sweep_after`]).
+    /// The id of the partition that may have messages, or a negative number if pops must search many partitions (see
+    /// [`Hint::sweep_after`]).
     pub pid: i64,
 }
 
@@ -96,14 +104,14 @@ impl Hint {
     }
 }
 
-/// Writes a delivery hint, so that pops of the group read the partition from the time `due_at` on.
+/// Writes a delivery hint, a row that makes the group's pops read the partition from the time `due_at` on.
 pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let mut due_at = due_at;
     loop {
         table.insert(&[Value::Int8(gid), Value::Time(due_at), Value::Int8(pid)]);
-        // If the new hint is already long overdue, insert another one that is due now, because the index scans of other
-        // backends start at a recent due time and may miss the first.
+        // If the new delivery hint's `due_at` is already well in the past, insert the hint again with the current time,
+        // because the index scans of other backends start at a recent `due_at` and may miss the first row.
         let now = clock::now();
         if now <= due_at.saturating_add(MAX_WRITE_DELAY / 2) {
             break;
@@ -117,7 +125,8 @@ pub fn insert_sweep(tables: &Tables, gid: i64, after: i64) {
     insert(tables, gid, clock::now(), -1 - after);
 }
 
-/// Returns the delivery hint with this group, due time and partition, unless another transaction is changing it.
+/// Returns the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
+/// transaction is changing it.
 pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
     let table = tables.ready().borrow();
@@ -130,7 +139,8 @@ pub fn find(tables: &Tables, gid: i64, due_at: i64, pid: i64) -> Option<Hint> {
     None
 }
 
-/// Deletes the delivery hint with this group, due time and partition, unless another transaction is changing it.
+/// Deletes the delivery hint (row of the table `ready`) with this group, due time and partition, unless another
+/// transaction is changing it.
 pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Time(due_at)), eq(3, Value::Int8(pid))];
@@ -157,7 +167,7 @@ fn take(table: &crate::pg::table::Table, tid: Tid) -> bool {
     held
 }
 
-/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the hint.
+/// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the hint's row.
 pub fn delete(tables: &Tables, hint: &Hint) -> bool {
     take(&tables.ready().borrow(), hint.tid)
 }
@@ -175,26 +185,27 @@ fn delete_where(condition: &str, key: i64) {
     spi::execute("deleting delivery hints", &statement, &[key.into()]);
 }
 
-/// Deletes the delivery hints of groups and partitions that no longer exist.
+/// Deletes the rows of the table `ready` whose group or partition no longer exists.
 pub fn delete_orphans() -> i64 {
     subscription::delete_rows_without_group("ready") + partition::delete_rows_without_partition("ready")
 }
 
-/// A delivery hint whose time `due_at` has come, so the group may find messages now.
+/// A delivery hint that is due: a row that tells a group where it may find messages now.
 pub struct DueHint {
     pub hint: Hint,
-    /// The other transaction that is inserting or deleting this delivery hint, if any. The caller must not delete a
-    /// hint that another transaction is changing, but may pop from the hint's partition.
+    /// The other transaction that is inserting or deleting this table row, if any. The caller must not delete a row of
+    /// the table `ready` that another transaction is changing, but may pop from the partition that the row names.
     pub in_progress: Option<InProgress>,
     /// Whether the group may have more partitions to check for messages now.
     pub others_wait: bool,
-    /// Whether this delivery hint has the earliest due time of all the consumer group's hints.
+    /// Whether this delivery hint has the earliest `due_at` of all the consumer group's hints.
     pub is_oldest: bool,
-    /// [`each_due`] ignores delivery hints that become due after this time.
+    /// [`each_due`] ignores delivery hints whose `due_at` is after this time.
     pub visited_until: i64,
 }
 
-/// Calls `visit` with each of the group's delivery hints that is due, oldest first, until `visit` returns `false`.
+/// Calls `visit` with each due delivery hint (a row that tells the group where it may find messages now), oldest first,
+/// until `visit` returns `false`.
 pub fn each_due<E>(
     tables: &Tables,
     gid: i64,
@@ -204,7 +215,8 @@ pub fn each_due<E>(
     let mut limit = 8;
     let scan = HintScan::begin(gid);
     let mut from = (scan.from, i64::MIN);
-    // No existing or future hint of the group is due before the time `lowest`, so the next index scan can start there.
+    // No existing or future row of the group in the table `ready` has a `due_at` before `lowest`, so the next index
+    // scan can start there.
     let mut lowest = scan.started - MAX_WRITE_DELAY;
     let mut enough = false;
     let mut is_oldest = true;
@@ -250,7 +262,7 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the consumer group's delivery hints that became due at or before the time `since`.
+/// Returns the group's delivery hints (rows of the table `ready`) whose `due_at` is at or before the time `since`.
 pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
     let table = tables.ready().borrow();
     let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
@@ -259,12 +271,12 @@ pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
         .collect()
 }
 
-/// Returns the lowest group id from `gid` on that may have a delivery hint, or `i64::MAX` if there is none, so that the
-/// caller can skip groups without messages. The argument `candidates` is the number of groups that the caller would
-/// have to check one by one without this function.
+/// Returns the lowest group id from `gid` on that may have messages now or later, or `i64::MAX` if there is none, so
+/// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
+/// consumer group, that the caller would need without this function.
 ///
-/// Scanning the index of delivery hints can be slow while an old snapshot blocks VACUUM. After two consecutive slow
-/// index scans, this function stops scanning for some time, and returns `gid` instead.
+/// Scanning the index of the table `ready` can be slow while an old snapshot blocks VACUUM. After two consecutive slow
+/// index scans, this function stops scanning for some time, and returns `gid`, as if every group had messages.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let begun = clock::now();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
@@ -281,10 +293,11 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     found
 }
 
-/// Returns the due time of the consumer group's earliest delivery hint, or `None` if the group has no hints.
+/// Returns the earliest time at which the consumer group may find messages, or `None` if it has no delivery hints.
 ///
-/// After two consecutive slow index scans, this function temporarily reads only the hints that are due within a second
-/// ([`SHORT_RANGE`]), and returns the current time plus one second if it finds none.
+/// After two consecutive slow index scans, this function temporarily looks only for messages that are due within a
+/// second ([`SHORT_RANGE`]) and, if it finds nothing, returns the current time plus one second, so that the caller
+/// checks again then.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
     let begun = clock::now();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
@@ -299,7 +312,8 @@ pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
         } else if let Some(until) = f.get_mut(&gid) {
             *until = ended + (ended - begun) * 20;
         } else {
-            // Tolerate one slow index scan, because the operating system may have suspended this process during it.
+            // A single slow index scan does not prove that the index is bloated, because the operating system may have
+            // suspended this process during it.
             f.insert(gid, ended);
         }
     });
@@ -317,9 +331,11 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
 
-/// Returns the due time of the consumer group's earliest delivery hint, or `None` if no hint is due by the time `upto`.
+/// Returns the earliest time at which the consumer group may find messages, or `None` if none of its delivery hints is
+/// due by the time `upto`.
 ///
-/// The index scan ends at the time `upto` to read fewer deleted hints, which pile up while VACUUM is blocked.
+/// The argument `upto` limits the index scan, so that it reads fewer deleted rows, which pile up while VACUUM is
+/// blocked.
 pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
     let hint_scan = HintScan::begin(gid);
     let mut lowest = hint_scan.started - MAX_WRITE_DELAY;
@@ -334,7 +350,7 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
             lowest = lowest.min(due_at);
-            // Ignore hints that another transaction has not committed yet, because that transaction wakes the waiting
+            // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
             // consumers when it commits.
             if !matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
                 found = Some(due_at);

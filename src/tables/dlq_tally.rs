@@ -1,6 +1,7 @@
 //! Counts dead letters by kind (queue, consumer group, failure class, error code and fingerprint of the error text). To
 //! change a count, a transaction inserts a row with the difference, so that it need not wait for other transactions.
-//! Automatic maintenance, or a query that reads the dead letter counts, later replaces each count's rows by their sum.
+//! Automatic maintenance, or a query that reads the dead letter counts, later replaces each count's rows of differences
+//! (such as +1 and -1) by one row with their sum.
 
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;

@@ -1,9 +1,11 @@
-//! Speeds up finding the newest of many rows with the same index prefix, for example a partition's last messages. Each
-//! backend caches the newest row's sequence number or offset per index prefix, as a lower bound for later scans.
+//! Speeds up finding the newest of many rows with the same index prefix, for example a partition's last messages. For
+//! each partition or cursor, a backend caches the offset or sequence number of its newest row, as a lower bound for
+//! later index scans.
 //!
-//! An index scan from a cached sequence number reads few entries, because newer rows always have higher numbers.
-//! Without this cache, PostgreSQL would read all matching entries of an index page just to return the newest. If an
-//! index scan from a cached sequence number finds no row, the caller must scan again without that lower bound.
+//! An index scan that starts at the newest row seen so far reads few entries, because newer rows always have higher
+//! keys. Without a lower bound for the index scan, PostgreSQL would read all matching entries of an index page just to
+//! return the newest row. If an index scan that starts at the newest row seen so far finds nothing, the caller must
+//! scan again without that lower bound.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

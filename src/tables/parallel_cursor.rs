@@ -19,8 +19,8 @@ thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
 }
 
-/// Returns whether several consumers of the group may work on the partition at the same time. Always returns `false`
-/// for a group that uses conflation (gets only the newest message of each partition).
+/// Returns whether several consumers of the group may work on the partition at the same time. A group that gets only
+/// the newest message of each partition (conflation) never consumes a partition in parallel.
 pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
     queue.options.parallel.includes(&partition.name) && !group.conflation
 }
@@ -66,8 +66,8 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     }
 }
 
-/// Returns the newest version of the consumer group's cursor, or `None` if the group has not read this partition in
-/// parallel yet.
+/// Returns the newest version of the consumer group's cursor, or `None` if the group has not yet read this partition as
+/// a parallel partition (one that its consumers may share).
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
     each(tables, gid, pid, |row| {
@@ -135,7 +135,7 @@ pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
-/// Deletes outdated versions of the consumer groups' cursors, which remain if the transaction that deleted them is
+/// Deletes outdated versions of the consumer groups' cursors, which reappear if the transaction that replaced them is
 /// rolled back. Does not wait for locked rows, because a consumer may keep its transaction open for a long time.
 pub fn remove_outdated() -> i64 {
     spi::as_owner(|client| {
@@ -186,8 +186,8 @@ pub fn remove(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Blocks this group's pops in other transactions, in all parallel partitions, until this transaction ends. Waits for
-/// all other open transactions in which the group has popped from this partition.
+/// Blocks this group's pops in other transactions, in all partitions that are consumed in parallel, until this
+/// transaction ends. Waits for all other open transactions in which the group has popped from this partition.
 pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
     while let Some(other) = in_progress(tables, gid, pid) {
@@ -195,8 +195,8 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction is blocking the group's pops in parallel partitions ([`lock_alone`]) to change
-/// the group's cursors.
+/// Returns whether another transaction is blocking the group's pops in partitions that are consumed in parallel
+/// ([`lock_alone`]) to change the group's cursors.
 pub fn is_being_moved(gid: i64) -> bool {
     let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
     if is_free {

@@ -120,8 +120,8 @@ const MAX_ADVISORY_LOCKS: usize = 100;
 /// Prevents other transactions from dropping the queue until this transaction ends, so that this transaction can create
 /// partitions.
 ///
-/// A transaction takes advisory locks on the first [`MAX_ADVISORY_LOCKS`] queues that it locks, and then row locks.
-/// Locking a queue's row costs a write, but needs no space in PostgreSQL's lock table.
+/// A transaction takes advisory locks on the first [`MAX_ADVISORY_LOCKS`] queues that it locks, and row locks on any
+/// further queues. Locking a queue's row costs a write, but needs no space in PostgreSQL's lock table.
 pub fn prevent_drop(tables: &Tables, qid: i64) {
     if transaction::count_queue_lock() <= MAX_ADVISORY_LOCKS {
         share(Creation::Partitions(qid), IfLocked::Wait);
@@ -133,8 +133,8 @@ pub fn prevent_drop(tables: &Tables, qid: i64) {
 /// Returns the partition with this name, and creates it if it does not exist. If another transaction is creating the
 /// partition, waits until that transaction ends. The caller has locked the queue with [`prevent_drop`].
 ///
-/// Invariant: a queue's partitions are inserted in the order of their ids (`pid`). A pop that scans partitions by id,
-/// including uncommitted ones, can rely on no new partition appearing among the ids that it has passed.
+/// Invariant: a queue's partitions are inserted in the order of their ids (`pid`). New partitions always get higher
+/// ids, so a pop that scans committed and uncommitted partitions by id misses none among the ids that it has passed.
 pub fn find_or_create(tables: &Tables, qid: i64, name: &str) -> Partition {
     loop {
         lock(Creation::PartitionKey(qid), IfLocked::Wait);
@@ -193,7 +193,7 @@ pub fn remove_empty(tables: &Tables, partition: &Partition) {
 /// locked.
 pub(super) fn delete_rows_without_partition(table: &str) -> i64 {
     spi::as_owner(|client| {
-        // Ignore negative partition ids, which mark delivery hints that cover a whole range of partitions.
+        // Ignore negative partition ids, which in the table `ready` tell pops to search many partitions.
         let gone = format!(
             "SELECT DISTINCT pid FROM queen.{table} t WHERE pid > 0 \
               AND NOT EXISTS (SELECT FROM queen.partition p WHERE p.pid = t.pid)"

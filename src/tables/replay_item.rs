@@ -14,7 +14,8 @@ pub struct Outcome {
     pub state: &'static str,
     pub error: Option<String>,
     /// Details of the replay for the audit log, such as the `messageId`, `partitionId` and `offset` of the message in
-    /// the target queue. The field `detail` is `None` if the outcome is `gone`, `refused` or `failed`.
+    /// the target queue. The replay of a dead letter has no details for the audit log if its outcome is `gone`,
+    /// `refused` or `failed`.
     pub detail: Option<Value>,
 }
 

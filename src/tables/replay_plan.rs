@@ -1,5 +1,5 @@
-//! Reads and writes replay plans. A replay plan selects dead letters, and replays them in batches.
-//! [`queen_core::replay_plan`] decides when a replay plan may change its state, and how fast it replays.
+//! Reads and writes the plans for replaying dead letters. A replay plan selects dead letters, and replays them in
+//! batches. [`queen_core::replay_plan`] decides when a replay plan may change its state, and how fast it replays.
 
 use crate::pg::spi::{self, read_id, read_time, time, uuid};
 use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
@@ -53,8 +53,8 @@ pub fn lock(tenant: u128, id: u128) -> Option<Plan> {
     select("p.tenant = $1 AND p.plan_id = $2 FOR UPDATE", &[uuid(tenant).into(), uuid(id).into()]).pop()
 }
 
-/// Locks the replay plan that has waited longest for its next batch. Skips replay plans that another session has
-/// locked. If `tenant` is `None`, selects from the replay plans of all tenants.
+/// Locks the replay plan that has waited longest to replay its next batch of dead letters. Skips replay plans that
+/// another session has locked. If `tenant` is `None`, selects from the replay plans of all tenants.
 pub fn lock_due(tenant: Option<u128>, now: i64) -> Option<Plan> {
     let rest = format!("{LIVE} AND {ACTIVE} AND p.next_at <= $2 ORDER BY p.next_at LIMIT 1 FOR UPDATE SKIP LOCKED");
     select(&rest, &[tenant.map(uuid).into(), time(now)]).pop()
@@ -67,7 +67,8 @@ pub fn lock_expired(tenant: Option<u128>, now: i64) -> Vec<Plan> {
     select(&rest, &[tenant.map(uuid).into(), time(now)])
 }
 
-/// Returns the earliest time at which the next batch of a replay plan is due, or `None` if no replay plan is running.
+/// Returns the earliest time at which the next batch of dead letters is to be replayed, or `None` if no replay plan is
+/// running.
 pub fn next_at(tenant: Option<u128>) -> Option<i64> {
     let statement = format!("SELECT min(p.next_at) FROM queen.replay_plan p WHERE {LIVE} AND {ACTIVE}");
     spi::query("reading replay plans", &statement, &[tenant.map(uuid).into()], |row| read_time(&row[1])).pop()?
@@ -116,7 +117,7 @@ pub fn contents(id: u128) -> Contents {
     contents.into_iter().next().unwrap_or_default()
 }
 
-/// Stores a changed replay plan, and adds the action `plan_<action>` to the audit log.
+/// Stores a changed plan for replaying dead letters, and adds the action `plan_<action>` to the audit log.
 pub fn save(plan: &Plan, actor: &str, action: &str, detail: Value) {
     save_progress(plan);
     let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, plan_id, queue, detail) \

@@ -35,7 +35,8 @@ impl Stored {
         self.parse()?.decompress().map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
 
-    /// Returns the message with index `i` of this segment. `opened` must be the result of its [`Stored::open`].
+    /// Returns the message with index `i` of this segment. The argument `opened` must be the result of calling
+    /// [`Stored::open`] on `self`.
     pub fn frame_of<'o>(&self, opened: &'o DecompressedSegment<'_>, i: usize) -> Result<Frame<'o>> {
         opened.frame(i).map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
@@ -57,7 +58,7 @@ impl Stored {
 pub struct Tail {
     /// The last offset ever written, or -1 if the partition has never had a message.
     pub offset: i64,
-    /// Time at which the last stored segment was written, or `None` if the partition has no stored segment.
+    /// Time at which the partition's last stored messages were written, or `None` if it has no stored messages.
     pub written_at: Option<i64>,
 }
 
@@ -80,7 +81,7 @@ pub fn forget_places() {
     LAST_BASE.with(NewestRowCache::clear);
 }
 
-/// Returns the last offset of a partition, and the time at which the partition's last segment was written.
+/// Returns the last offset of a partition, and the time at which the partition's last messages were written.
 pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
     let table = tables.segment().borrow();
     let last = |from: Option<i64>| {
@@ -170,7 +171,8 @@ pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
 /// Calls `visit` with the segments that contain the offsets `from` to `upto`, in order, until `visit` returns `false`.
 ///
 /// Stops at the first gap in the offsets, so that callers never skip messages. An index scan can see a gap in the
-/// offsets if it skips an uncommitted segment, and that segment and the next one commit during the scan.
+/// offsets if it skips an uncommitted segment (row with messages), and that segment and the next one commit during the
+/// scan.
 pub fn walk(
     tables: &Tables,
     pid: i64,
@@ -189,7 +191,8 @@ pub fn walk_heads(
     upto: i64,
     mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
-    // First try the common case that a segment begins exactly at the offset `from`, because that saves an index lookup.
+    // First try the common case that the messages of a table row begin exactly at the offset `from`, because that saves
+    // an index lookup.
     if !walk_from(tables, pid, from, upto, &mut visit)?
         && let Some(inside) = at_or_before(tables, pid, from).filter(|head| head.end >= from)
     {
@@ -198,7 +201,8 @@ pub fn walk_heads(
     Ok(())
 }
 
-/// Calls `visit` with consecutive segments from the offset `start` on, or returns `false` if no segment begins there.
+/// Calls `visit` with consecutive segments (table rows with messages) from the offset `start` on, or returns `false` if
+/// no segment begins there.
 fn walk_from(
     tables: &Tables,
     pid: i64,
@@ -232,8 +236,8 @@ fn head(row: &Row<'_>) -> Head {
     Head { base, end: base + i64::from(row.int4(2)) - 1, created_at: row.int8(3) }
 }
 
-/// Returns the first offset of the first segment that was written at or after `time`. Uses a binary search over
-/// offsets, because later segments always have later times.
+/// Returns the offset of the first message that was written at or after `time`. Uses a binary search over offsets,
+/// because later segments always have later times.
 pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
     let tail = tail(tables, pid, Visibility::CommittedNow);
     if tail.written_at.is_none_or(|at| at < time) {
@@ -291,8 +295,8 @@ pub fn walk_all(tables: &Tables, pid: i64, mut visit: impl FnMut(Stored) -> Resu
     Ok(())
 }
 
-/// Calls `visit` with the offsets and the creation time of each segment of a partition, oldest first, until `visit`
-/// returns `false`.
+/// Calls `visit` with the offsets and the creation time of each segment (row with messages) of a partition, oldest
+/// first, until `visit` returns `false`.
 pub fn heads(tables: &Tables, pid: i64, mut visit: impl FnMut(&Head) -> bool) {
     let table = tables.segment().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
@@ -303,8 +307,8 @@ pub fn heads(tables: &Tables, pid: i64, mut visit: impl FnMut(&Head) -> bool) {
     }
 }
 
-/// Calls `visit` with the segments of a partition, newest first, until `visit` returns `false`. The second argument of
-/// `visit` is the XID of the transaction that has stored the segment.
+/// Calls `visit` with the segments (rows with messages) of a partition, newest first, until `visit` returns `false`.
+/// The second argument of `visit` is the XID of the transaction that has stored the visited row of the table `segment`.
 pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32) -> bool) {
     let table = tables.segment().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
@@ -313,7 +317,8 @@ pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32
     {}
 }
 
-/// Deletes the segments that end at or before the offset `upto`, and stores `upto` as the highest deleted offset.
+/// Deletes the segments (rows with messages) that end at or before the offset `upto`, and stores `upto` as the highest
+/// deleted offset.
 pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     {
         let table = tables.segment().borrow();
@@ -335,7 +340,8 @@ pub fn trim(tables: &Tables, pid: i64, upto: i64) {
     }
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
-    // Keep the previous record of the highest deleted offset, because a concurrent reader may miss the new record.
+    // Keep the previous row that says up to which offset the partition's messages were deleted, because a concurrent
+    // reader may miss the new row.
     old.pop();
     table.insert(&[Value::Int8(pid), Value::Int8(upto)]);
     for tid in old {

@@ -44,12 +44,12 @@ pub struct Subscription {
     pub gid: i64,
     pub qid: i64,
     pub name: String,
-    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only registered
-    /// groups get delivery hints, which tell pops where to find messages.
+    /// Whether the group is **registered**, which means that it can pop without naming a partition. Only groups that
+    /// can pop without naming a partition get delivery hints, which tell pops where to find messages.
     pub registered: bool,
     pub start_at: i64,
-    /// Whether the group gets only the newest message of each partition. Conflation cannot be turned on or off once the
-    /// group is registered.
+    /// Whether the group gets only the newest message of each partition. Once a group can pop without naming a
+    /// partition, it cannot switch between getting all messages and only each partition's newest.
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
@@ -90,11 +90,13 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])
 }
 
-/// Returns the consumer groups that a push must notify of its new messages. Includes uncommitted groups, because the
-/// transactions that create them cannot see the messages that this transaction pushes.
+/// Returns the consumer groups that a push must notify of its new messages. The result includes uncommitted groups,
+/// which could otherwise miss the pushed messages, because the transactions that create these groups cannot see the
+/// messages yet.
 ///
-/// May miss a group while another transaction is replacing the group's row. If a push fails to notify a group whose row
-/// is being replaced, the group finds the messages in its next sweep (a check of all partitions).
+/// May miss a group while another transaction is replacing the group's row. If a push fails to notify a group because
+/// another transaction is changing its subscription, the group finds the messages in its next sweep (a check of all
+/// partitions).
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
 }
@@ -108,8 +110,9 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
         while let Some(row) = scan.forward() {
             let subscription = from_row(&row);
             match places.get(&subscription.gid) {
-                // If another transaction is changing the group, combine the group's old and new settings, because the
-                // change may still commit or roll back.
+                // If another transaction is changing the group, use the earlier start time of its old and new rows, and
+                // each of the flags `registered` and `conflation` that either row sets, because the change may still
+                // commit or roll back.
                 Some(&place) => {
                     let known = &mut found[place];
                     known.registered |= subscription.registered;
@@ -169,8 +172,8 @@ pub struct NewSubscription {
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
 ///
 /// With `Start::New`, the time from which the group receives messages is read from the clock after the group's row is
-/// inserted, so that every push after that time sees the group. A push that missed the group would write no delivery
-/// hint, and pops would miss its message.
+/// inserted, so that every push after that time sees the group. A push that did not see the group's row would not
+/// announce its message to the group, so pops would miss the message.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -249,7 +252,7 @@ pub fn remove(tables: &Tables, subscription: &Subscription) {
     }
 }
 
-/// Allows a group to pop without naming a partition. The caller has locked the group with [`lock_group`].
+/// Records that a group can pop without naming a partition. The caller has locked the group with [`lock_group`].
 pub fn register(tables: &Tables, subscription: &mut Subscription, conflation: bool) {
     replace(tables, subscription.gid, |stored, rest| {
         stored.registered = true;
@@ -318,8 +321,9 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     ])
 }
 
-/// Deletes the rows of `table` that belong to consumer groups that do not exist. Delivery hints, for example, can
-/// outlive their group, because pushes also write them for groups that are being created or dropped.
+/// Deletes the rows of `table` that belong to consumer groups that do not exist. Delivery hints (rows that tell pops
+/// where to find messages), for example, can outlive their group, because pushes also write them for groups that are
+/// being created or dropped.
 pub(super) fn delete_rows_without_group(table: &str) -> i64 {
     spi::as_owner(|client| {
         let mut n = 0;

@@ -22,7 +22,8 @@ pub struct Timer {
     pub headers: Option<String>,
     pub trace_id: Option<u128>,
     pub producer: Option<String>,
-    /// The API (SQL or Queen MQ) that scheduled the message, whose default options apply if the queue must be created.
+    /// The API (SQL, or the HTTP API for clients of the broker Queen MQ) that scheduled the message, whose default
+    /// options apply if the queue must be created.
     pub interface: Interface,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,

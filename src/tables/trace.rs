@@ -17,13 +17,13 @@ pub struct Trace {
     pub created_at: i64,
 }
 
-/// A name that consumers have given to traces, with statistics about these traces.
+/// A name that consumers have given to their notes on messages (traces), with statistics about these notes.
 pub struct Name {
     pub name: String,
     pub traces: i64,
     pub messages: i64,
     pub last_seen_at: i64,
-    /// Total number of trace names that match the query, before pagination.
+    /// Total number of distinct trace names that match the query, before pagination.
     pub total: i64,
 }
 
@@ -84,7 +84,7 @@ pub fn of_message(tenant: u128, partition_id: u128, transaction_id: &str) -> Vec
     )
 }
 
-/// Returns the traces with this name, newest first.
+/// Returns the traces (consumers' notes on messages) with this name, newest first.
 pub fn of_name(tenant: u128, name: &str, limit: i32, skip: i32) -> Vec<Trace> {
     select(
         "(SELECT n.trace_id FROM queen.trace_name n WHERE n.tenant = $1 AND n.name = $2 \
