@@ -20,15 +20,15 @@ pub enum Creation {
     /// The right to assign an id to a new partition of the given queue, held only until the partition's row is
     /// inserted.
     PartitionKey(i64),
-    /// The right to create a cursor: the position of a consumer group (first id) in a partition (second id).
+    /// The right to create a cursor: the position of a consumer group (first field) in a partition (second field).
     Cursor(i64, i64),
-    /// Protects the cursor of a consumer group (first id) in a parallel partition (second id). A pop releases its lock
-    /// on the group's cursor as soon as it has leased its messages.
+    /// Protects the cursor of a consumer group (first field) in a partition (second field) that is consumed in
+    /// parallel. A pop releases its lock on the group's cursor as soon as it has leased its messages.
     ParallelCursor(i64, i64),
-    /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all parallel
-    /// partitions. A transaction that seeks or drops a consumer group locks all of the group's cursors exclusively
-    /// until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock covers a group's
-    /// cursors in all partitions, because a lock per partition could fill PostgreSQL's lock table.
+    /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all partitions that are
+    /// consumed in parallel. A transaction that seeks or drops a consumer group locks all of the group's cursors
+    /// exclusively until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock
+    /// covers a group's cursors in all partitions, because a lock per partition could fill PostgreSQL's lock table.
     MoveParallelCursor(i64),
     /// Makes the pops of a consumer group with a concurrency limit take turns: each pop holds this lock only until it
     /// has leased its messages.

@@ -2,18 +2,18 @@
 //!
 //! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
 //! messages to other sessions: it writes them to shared memory. The session that locks the partition next takes the
-//! offered messages from shared memory, and writes them together with its own messages. One commit then stores the
-//! messages of many producers, which would otherwise commit one after the other. When a transaction ends, it reports
-//! its outcome to the sessions whose messages it took. Each session whose messages another session has stored then
-//! waits until that commit is as durable as its own `synchronous_commit` demands.
+//! messages of waiting pushes from shared memory, and writes them together with its own messages. One commit then
+//! stores the messages of many producers, which would otherwise commit one after the other. A transaction that stores
+//! the messages of concurrent pushes tells their sessions whether it has committed. Each session whose messages another
+//! session has stored then waits until that commit is as durable as its own `synchronous_commit` demands.
 //!
 //! - A session that takes over the messages of a waiting transaction stores either all of them or none.
 //! - A transaction lets another session store its messages only if it has written nothing else, because it cannot roll
 //!   back messages that the other session has committed.
 //! - A transaction stores messages of other sessions only when it is about to commit. If a transaction rolls back after
-//!   taking over messages, each waiting session stores its own messages.
-//! - A session does not store messages for sessions whose `synchronous_commit` is stricter than its own, because
-//!   consumers could then see these messages while a crash can still lose them.
+//!   collecting the messages of concurrent pushes, each of these pushes stores its own messages.
+//! - A session does not include in its commit the messages of sessions whose `synchronous_commit` is stricter than its
+//!   own, because consumers could then see these messages while a crash can still lose them.
 //! - Sessions pass messages to each other through shared memory, so `shared_preload_libraries` must contain queen.
 //!   Without shared memory, every session waits for the partition's lock and stores its own messages.
 //!
@@ -33,13 +33,14 @@ use pgrx::pg_sys;
 use std::cell::UnsafeCell;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Maximum total size of the payloads that one session can store for another, in bytes.
+/// Maximum total size of the payloads that a push can hand to a concurrent push, to be stored in one commit, in bytes.
 const MAX_OFFERED_BYTES: usize = 4048;
-/// Maximum number of messages that one session can store for another.
+/// Maximum number of messages that a push can hand to a concurrent push, to be stored in one commit.
 const MAX_OFFERED_MESSAGES: usize = 16;
 const MAX_OFFERS_PER_APPEND: usize = 128;
 /// How long a session waits for another session to store its messages before it falls back to storing them itself, in
-/// milliseconds. The timeout no longer applies once another session has taken the messages.
+/// milliseconds. Once a concurrent push has begun to store a session's messages, the session waits for it without a
+/// timeout.
 const OFFER_TIMEOUT_MS: i64 = 500;
 
 const WAITING: u64 = 1;
@@ -48,8 +49,8 @@ const DONE: u64 = 3;
 const RETURNED: u64 = 4;
 const STATE: u64 = 7;
 
-/// The shared memory in which a session leaves its messages for another session to store. A session fills its `Slot`
-/// before it marks its offer as `WAITING`, and other sessions read the `Slot` only after seeing that mark.
+/// The shared memory in which a session leaves its messages for another session to store. A session copies its messages
+/// into its `Slot` before it sets the state `WAITING`, and other sessions read the `Slot` only after seeing that state.
 #[repr(C)]
 struct Slot {
     pid: AtomicI64,
@@ -100,8 +101,8 @@ impl Messages {
 struct Shared {
     /// Number of sessions that are waiting for another session to store their messages.
     waiting: &'static AtomicU32,
-    /// One word per backend, which holds the state of the backend's offer of messages and a hash of the target
-    /// partition, or 0 if the backend offers no messages.
+    /// One word per backend: if the backend waits for another one to store its messages, the state of that request and
+    /// a hash of the target partition, and otherwise 0.
     heads: &'static [AtomicU64],
     slots: *const Slot,
 }
@@ -147,8 +148,9 @@ fn level() -> i32 {
     unsafe { pg_sys::synchronous_commit }
 }
 
-/// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of an offer, such as
-/// `WAITING`. Two partitions can have the same hash, so each [`Slot`] also contains the partition's id.
+/// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of a push, such as
+/// `WAITING`. Two partitions can have the same hash, so a waiting push also writes its partition's full id to shared
+/// memory.
 fn tag(pid: i64) -> u64 {
     (u64::from(database::current().to_u32()) << 32 ^ pid as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !STATE
 }
@@ -167,8 +169,9 @@ pub enum Offer {
     Wait,
 }
 
-/// This session's messages, while they wait in shared memory for another session to store them. Dropping a
-/// `PublishedOffer` withdraws the messages, so that a failed push is not stored.
+/// This session's messages, while they wait in shared memory for another session to store them. Dropping this guard
+/// withdraws this session's messages, unless a concurrent push has begun to store them, so that a failed push is not
+/// stored later.
 struct PublishedOffer<'s> {
     shared: &'s Shared,
     head: &'s AtomicU64,
@@ -195,7 +198,7 @@ impl Drop for PublishedOffer<'_> {
     fn drop(&mut self) {
         while self.head.load(SeqCst) != 0 && !self.withdraw() {
             match self.state() {
-                // An offer cannot be withdrawn once another session has taken it, so wait for that session's outcome.
+                // Another session has begun to store this session's messages, so wait until it commits or rolls back.
                 TAKEN | WAITING => std::thread::yield_now(),
                 _ => self.head.store(0, SeqCst),
             }
@@ -210,7 +213,7 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
     let (n, tag) = (my_slot(), tag(pid));
     let Some(head) = s.heads.get(n) else { return Offer::Wait };
     let slot = s.slot(n);
-    // SAFETY: this backend has no messages in shared memory yet, so no other backend reads or writes its `Slot`.
+    // SAFETY: this backend has not published its `Slot` in shared memory yet, so no other backend reads or writes it.
     unsafe { *slot.messages.get() = *messages };
     slot.pid.store(pid, SeqCst);
     slot.database.store(database::current().to_u32(), SeqCst);
@@ -224,14 +227,15 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
         match published.state() {
             DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
             RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
-            // Another session has taken the offered messages to append them with its own, so wait for its commit.
-            // Ignore query cancellation while another session stores the offered messages, because the client would get
-            // an error although its messages are stored.
+            // Another session is appending this session's messages along with its own, so wait for its commit. Ignore
+            // query cancellation while a concurrent push stores this session's messages along with its own, because the
+            // client would get an error although its messages are stored.
             TAKEN if locked => std::hint::spin_loop(),
             TAKEN => wait_latch(10),
-            // While no session has taken the offered messages, keep trying to lock the partition. When a partition is
-            // unlocked, `wake_next` wakes one of the sessions that wait for it. No wake-up is lost: if the partition
-            // was unlocked before this session began to wait, `try_lock` succeeds.
+            // Keep trying to lock the partition, unless a concurrent push gets the lock first and stores this session's
+            // messages along with its own. When a partition is unlocked, `wake_next` wakes one of the sessions that
+            // wait for it. No wake-up is lost: if the partition was unlocked before this session began to wait,
+            // `try_lock` succeeds.
             _ => match try_lock() {
                 Lock::Held if published.withdraw() => return Offer::Locked,
                 Lock::Held => locked = true,
@@ -282,8 +286,8 @@ pub fn take(pid: i64) -> Vec<Taken> {
                 continue;
             }
             s.waiting.fetch_sub(1, SeqCst);
-            // SAFETY: a session fills its `Slot` before it marks its offer as `WAITING`, and does not change the `Slot`
-            // while the offer is marked as `TAKEN`.
+            // SAFETY: a session copies its messages into its `Slot` before it sets the state `WAITING`, and does not
+            // change the `Slot` while another session reads it (state `TAKEN`).
             taken.push(Taken { slot: n, messages: unsafe { *slot.messages.get() } });
         }
     }

@@ -15,8 +15,8 @@
 //! ```
 //!
 //! Each entry records in both of its 64-bit words how often the ring buffer has wrapped around, so that readers detect
-//! half-written and overwritten entries. Commits write nothing to the change log until the first session has started to
-//! read it.
+//! half-written and overwritten entries. Commits write nothing to the log of changed queues until the first session has
+//! started to read it.
 #![allow(unsafe_code)]
 
 use super::database;
@@ -24,8 +24,8 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
-/// Number of counters for the sleeping readers of the change log. Sleeping readers are counted per database oid modulo
-/// `COUNTERS`, so several databases may share a counter.
+/// Length of the array that counts the sessions that sleep until a queue changes. Sessions that wait for a queue to
+/// change are counted per database oid modulo `COUNTERS`, so several databases may share a counter.
 const COUNTERS: usize = 64;
 /// Number of bits for a queue's id in an entry of the change log. Queue ids come from a sequence, whose values do not
 /// reach 2^48 in practice.
@@ -51,10 +51,10 @@ struct Shared {
     /// change log positions from before a restart can be refused.
     server: AtomicU64,
     next: AtomicU64,
-    /// Whether any session has read the change log since PostgreSQL started.
+    /// Whether any session has read the log of changed queues since PostgreSQL started.
     has_readers: AtomicBool,
-    /// Counters of the sessions that wait for a new entry in the change log (see [`COUNTERS`]), which may be too high,
-    /// but never too low.
+    /// Counters of the sessions that wait for a queue to change (see [`COUNTERS`]), which may be too high, but never
+    /// too low.
     sleeping: [AtomicU32; COUNTERS],
     entries: [Entry; ENTRIES as usize],
     backends: u32,
@@ -140,7 +140,7 @@ pub enum Changes {
     AnyQueue,
 }
 
-/// A reader's position in the change log, or `None` if there is no shared memory.
+/// A reader's position in the log of changed queues, or `None` if there is no shared memory.
 pub struct Position(Option<(u64, u64)>);
 
 impl Position {
@@ -186,7 +186,7 @@ impl Position {
             let (of, qid) = (one as u32, two & ((1 << QID_BITS) - 1));
             if (one, two) != words(*number, of, qid) {
                 // Another session is still writing this entry of the change log, or has overwritten it. Return any
-                // changed queues found so far, and leave the unreadable log entry to the next call.
+                // changed queues found so far, and let the next call retry the log entry that could not be read.
                 if !queues.is_empty() {
                     break;
                 }
@@ -243,7 +243,7 @@ fn flag() -> Option<&'static AtomicU32> {
     asleep(shared()?).get(my_slot())
 }
 
-/// Keeps this backend registered as a sleeping reader of the change log until the value is dropped.
+/// Keeps this backend registered as waiting for a queue to change until the value is dropped.
 struct SleepingReader;
 
 impl SleepingReader {

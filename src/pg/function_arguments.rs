@@ -236,7 +236,7 @@ impl ArgumentType<'_> for Timestamp {
 pub struct Interval(Datum);
 
 impl Interval {
-    /// Subtracts this interval from `time`. Raises an error if the new time is out of PostgreSQL's range.
+    /// Subtracts this interval from `time`. Raises an error if the resulting timestamp is out of PostgreSQL's range.
     pub fn before(self, time: i64) -> i64 {
         let arguments = [Value::Time(time).datum(), Some(self.0)];
         // SAFETY: `timestamptz_mi_interval` gets the argument types that it expects: a timestamptz and an interval.

@@ -276,7 +276,8 @@ impl<'t> Scan<'t> {
         }
     }
 
-    /// Returns whether a committed, a running or the current (sub)transaction has written the scan's current row.
+    /// Returns which kind of transaction has written the scan's current row: a committed one, a running one, or the
+    /// current (sub)transaction.
     pub fn writer(&self) -> Writer {
         if matches!(self.in_progress(), Some(InProgress::Insert(_))) {
             return Writer::Running;

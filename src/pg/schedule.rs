@@ -1,6 +1,7 @@
 //! The schedule of background workers: a table in shared memory with the time at which each database needs its next
-//! worker. The launcher, a process that starts queen's background workers, reads the schedule. Background workers
-//! update the schedule, and so do sessions when they commit work for a later time, such as a timer.
+//! worker. The launcher, a process that starts queen's background workers, reads in shared memory when each database
+//! needs one. Background workers update the time at which their database next has work, and so do sessions when they
+//! commit work for a later time, such as a timer.
 #![allow(unsafe_code)]
 
 use super::clock;
@@ -13,10 +14,11 @@ use std::time::Duration;
 
 /// Maximum time until the next background worker starts in a database that has the extension.
 pub const LONGEST: Duration = Duration::from_secs(30);
-/// Time until the next background worker starts in a database without the extension. In a database without the
+/// Interval at which a background worker checks a database in which queen is not installed. In a database without the
 /// extension, a background worker only checks whether the extension was installed.
 const WITHOUT_EXTENSION: Duration = Duration::from_secs(3600);
-/// A time that never comes, stored in unused entries of the schedule so that they start no background worker.
+/// A time that never comes, stored in unused entries of the schedule of background workers so that they start no
+/// worker.
 const NEVER: i64 = i64::MAX;
 /// Maximum number of databases that get background workers. In databases without a background worker, queen's HTTP
 /// server or a call of `queen.maintain()` must run maintenance tasks, such as deleting old messages.
@@ -24,7 +26,7 @@ const MAX_DATABASES: usize = 1024;
 
 #[repr(C)]
 struct Entry {
-    /// Oid of the database, or 0 if this entry of the schedule is free.
+    /// Oid of the database, or 0 if this entry of the schedule of background workers is free.
     database: AtomicU32,
     /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
     due_at: AtomicI64,
@@ -34,7 +36,8 @@ struct Entry {
 
 #[repr(C)]
 struct Shared {
-    /// 1 + the launcher's index in PostgreSQL's array of processes, or 0 if the launcher has not started yet.
+    /// 1 + the index, in PostgreSQL's array of processes, of the process that launches queen's workers, or 0 if it has
+    /// not started yet.
     launcher: AtomicU32,
     entries: [Entry; MAX_DATABASES],
 }
@@ -66,8 +69,8 @@ fn shared() -> Option<&'static Shared> {
     unsafe { SHARED.as_ref() }
 }
 
-/// Returns the entry of a database in the schedule, and adds an entry if the database has none yet. Returns `None` if
-/// the library is not preloaded, or if the schedule has no free entry.
+/// Returns the entry of a database in the schedule of background workers, and adds an entry if the database has none
+/// yet. Returns `None` if the library is not preloaded, or if the schedule of background workers has no free entry.
 fn entry(database: Oid) -> Option<&'static Entry> {
     let database = database.to_u32();
     let entries = &shared()?.entries;
@@ -75,8 +78,8 @@ fn entry(database: Oid) -> Option<&'static Entry> {
     known.or_else(|| {
         entries.iter().find(|e| match e.database.compare_exchange(0, database, SeqCst, SeqCst) {
             Ok(_) => true,
-            // If another session has just added this database to the schedule, use that entry, because a second one
-            // would make the launcher start workers endlessly.
+            // If another session has just added this database to the schedule of background workers, use that entry,
+            // because a second one would make queen start workers endlessly.
             Err(other) => other == database,
         })
     })
@@ -129,7 +132,7 @@ pub fn postpone(database: Oid) {
     postpone_by(database, LONGEST);
 }
 
-/// Schedules the next background worker of a database without the extension to start in one hour.
+/// If queen is not installed in a database, lets a background worker check that database again in one hour.
 pub fn postpone_without_extension(database: Oid) {
     postpone_by(database, WITHOUT_EXTENSION);
 }
@@ -148,8 +151,8 @@ pub fn forget(database: Oid) {
     }
 }
 
-/// Returns each scheduled database and the time until its next background worker, soonest first. A duration of zero
-/// means that the database needs a background worker now.
+/// Returns each known database and the time until it needs its next background worker, soonest first. The returned
+/// duration is zero for a database that needs a background worker now.
 pub fn by_due_time() -> Vec<(Oid, Duration)> {
     let now = clock::now();
     let mut all: Vec<(i64, u32)> = shared()
@@ -163,9 +166,10 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
     all.into_iter().map(|(at, database)| (Oid::from(database), wait(at))).collect()
 }
 
-/// Updates the schedule of background workers after the commit of a transaction that has used the broker. `due_at` is
-/// the time at which the committed transaction needs a worker, for example to push a scheduled message. Each session
-/// adds its database to the schedule even if it needs no worker, because the extension may have just been installed.
+/// After a commit, makes sure that a background worker starts in time for the work that the transaction has scheduled.
+/// `due_at` is the time at which the committed transaction needs a worker, for example to push a scheduled message.
+/// Each session adds its database to the schedule of background workers even if it has no work for them, because the
+/// extension may have just been installed.
 pub fn committed(due_at: Option<i64>) {
     if due_at.is_some() || !IS_KNOWN.replace(true) {
         bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));

@@ -294,8 +294,8 @@ macro_rules! tables {
 }
 
 impl Tables {
-    /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push after
-    /// it has taken over the messages of other sessions.
+    /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
+    /// other sessions wait for it to store their messages along with its own.
     pub fn lock_for_append(&self) {
         for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
             written.borrow().writer();

@@ -14,8 +14,8 @@ use std::ffi::{CStr, c_char};
 pub(super) enum Insertion {
     /// If a row with the same key exists, the insertion raises the error 23505.
     New,
-    /// The inserted row replaces a row that the caller deletes and whose index keys are similar. To avoid index bloat,
-    /// the insert asks PostgreSQL to remove the entries of dead rows before it splits an index page.
+    /// The inserted row is the new version of a row that the caller deletes, and has similar index keys. To avoid index
+    /// bloat, the insert asks PostgreSQL to remove the entries of dead rows before it splits an index page.
     NextState,
     /// The insert returns whether the given unique index already has the row's key, and neither waits nor fails if so.
     IfUnique(pg_sys::Relation),
@@ -78,7 +78,8 @@ impl TableWriter {
     ///
     /// With [`Insertion::IfUnique`], a key counts as a duplicate even if the existing row is uncommitted. For a
     /// duplicate key, this function still writes the row to the heap, but fires no triggers, and the caller must delete
-    /// the row. A duplicate in a unique index that `IfUnique` does not name raises the error 23505.
+    /// the row. A duplicate key raises the error 23505, except in the index that the caller passes in
+    /// `Insertion::IfUnique`.
     ///
     /// # Safety
     /// The values must have the types of the table's columns.
@@ -220,8 +221,8 @@ impl TableWriter {
 
     /// Runs a closure that collects `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
-        // Triggers can write to an application's tables, whose changes must stay invisible until they are durable, so
-        // keep the broker from releasing this transaction's locks before the commit is on disk.
+        // A trigger on queen's tables can write application data, which must stay invisible until it is durable, so
+        // turn off the optimisation that releases locks before the commit is on disk.
         transaction::note_foreign_write();
         // SAFETY: these calls begin and end the collection of trigger events, as PostgreSQL's executor does for each
         // statement.

@@ -8,7 +8,8 @@
 //! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
 //! consumer's commit cannot reach the disk before the push that it has read. A push keeps its locks until its commit is
 //! on disk in three cases:
-//! - The push did not have to wait for a partition's lock, so releasing locks early would only cost time.
+//! - The push did not have to wait for a partition's lock, so probably no session would gain from a release before the
+//!   commit is on disk.
 //! - The transaction has also written application data, which must stay invisible until it is durable.
 //! - The commit of the push has to wait for a synchronous standby. Releasing locks before the standby has confirmed
 //!   could let consumers get a message that a failover loses.
@@ -18,9 +19,9 @@
 //!
 //! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
 //! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. If a push can fail after
-//! queen's commit callback ([`may_still_fail`]), it never lets a concurrent push write its messages
-//! ([`append_offers`]), because its rollback could not remove them. If another library's commit callback writes data
-//! after queen's has run, the transaction keeps its locks until the commit record is on disk.
+//! queen's commit callback ([`may_still_fail`]), it does not let a concurrent push store its messages
+//! ([`append_offers`]), because it could not roll back the other session's commit. If another library's commit callback
+//! writes data after queen's has run, the transaction keeps its locks until the commit record is on disk.
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
@@ -93,7 +94,8 @@ fn wal_records() -> i64 {
     unsafe { pg_sys::pgWalUsage.wal_records }
 }
 
-/// At the start of each of queen's SQL functions, checks whether other code has written data in this transaction.
+/// At the start of each of queen's SQL functions, checks whether code outside of queen has written data in this
+/// transaction.
 pub fn begin_call() {
     with(|s| {
         if !s.active {
@@ -119,8 +121,8 @@ pub fn note_append(pid: i64) {
     });
 }
 
-/// Records that this transaction has appended the messages of one waiting session, so that it notifies that session
-/// when it ends.
+/// Records that this transaction has appended the messages of a session that waited for the same partition's lock, so
+/// that it notifies that session when it ends.
 pub fn note_append_for(written: append_offers::Written) {
     with(|s| s.written.push(written));
 }
@@ -148,8 +150,8 @@ pub fn old_snapshot() -> bool {
     unsafe { pg_sys::XactIsoLevel >= pg_sys::XACT_REPEATABLE_READ as i32 }
 }
 
-/// Returns whether the transaction can do maintenance, such as compacting the dead letter statistics. Maintenance needs
-/// a transaction that may write, and whose queries see the latest commits.
+/// Returns whether the transaction can do maintenance, such as compacting the dead letter statistics. Cleaning up
+/// queen's tables needs a transaction that may write, and whose queries see the latest commits.
 pub fn may_clean_up() -> bool {
     // SAFETY: `XactReadOnly` and `RecoveryInProgress` only read the state of this backend.
     !old_snapshot() && unsafe { !pg_sys::XactReadOnly && !pg_sys::RecoveryInProgress() }
@@ -220,7 +222,7 @@ pub fn require_durable() {
     with(|s| s.must_be_durable = true);
 }
 
-/// Records that code outside the broker has written data, so locks must be held until the commit is on disk.
+/// Records that code outside the broker has written data, which must stay invisible until the commit is on disk.
 pub fn note_foreign_write() {
     with(|s| s.has_foreign_writes = true);
 }
@@ -326,7 +328,7 @@ fn end(callbacks: &Callbacks) {
 }
 
 /// Runs `work` with a snapshot when the transaction is about to end. Unlike writes by the application, writes by the
-/// closure `work` do not force the transaction to keep its locks until the commit is on disk.
+/// closure `work` do not turn off the optimisation that releases locks before the commit is on disk.
 pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     begin_call();
     // SAFETY: the transaction is still running, and this function pops the snapshot after `work`. The closure `work`

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 /// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
 /// commit to one may needlessly wake the consumers of the other, which then sleep again.
 const HASH_SLOTS: usize = 1024;
-/// Number of bits in the mask in which a backend records the queues that it waits for. Many queues share each bit, so
-/// that a backend's set of queues fits into a 64-bit integer.
+/// Number of bits in the mask in which a backend records the queues that it waits for. Many queues share each bit of
+/// the mask, so that the set of queues that a backend waits for fits into a 64-bit integer.
 const SLOT_GROUPS: usize = 64;
 /// The bit of [`Entry::consumers`] that is set when another backend wakes this one.
 const WOKEN: u64 = 1 << 63;
@@ -41,7 +41,8 @@ const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
 #[repr(C)]
 struct Shared {
-    /// For each bit of the queue mask [`Entry::waits_for`], the number of waiting backends that have set the bit.
+    /// For each set of queues that share a bit in [`Entry::waits_for`], the number of backends that wait for one of
+    /// these queues.
     waiting: [AtomicU32; SLOT_GROUPS],
     /// Counts the commits that have changed each queue, in an array indexed by a hash of the queue's id.
     commits: [AtomicU64; HASH_SLOTS],
@@ -55,7 +56,8 @@ struct Entry {
     /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
     /// A hash of the queue and the consumer group for which the backend waits, combined with flag bits ([`FLAGS`]). A
-    /// backend that waits for several queues stores 0 here, so that every commit to one of them wakes it.
+    /// backend that waits for several queues stores 0 instead of a hash, and is woken by every commit to one of these
+    /// queues.
     consumers: AtomicU64,
 }
 
@@ -125,9 +127,9 @@ pub fn wake(queues: &[(i64, usize)]) {
     }
 }
 
-/// Wakes a backend if it is still waiting for the queue and the consumer group whose hash is `consumers`. Returns
-/// whether this call has woken the backend. `flags` tells the backend who wakes it: [`WOKEN`] alone for a commit, and
-/// with [`WOKEN_BY_CONSUMER`] for another consumer.
+/// Wakes a backend if it is still waiting for the queue and the consumer group whose combined hash is `consumers`.
+/// Returns whether this call has woken the backend. `flags` tells the backend who wakes it: [`WOKEN`] alone for a
+/// commit, and with [`WOKEN_BY_CONSUMER`] for another consumer.
 fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
     let is_asleep = entry.consumers.compare_exchange(consumers, consumers | flags, SeqCst, SeqCst).is_ok();
     if is_asleep {
@@ -241,8 +243,8 @@ impl Waiter {
         loop {
             let left = (end - super::clock::now() + 999) / 1000;
             if left <= 0 {
-                // Clear the flag `GATHERS`, because dropping a `Waiter` with a flag set wakes another consumer to pop
-                // in its place.
+                // Clear the flag that says that this consumer is about to pop, because dropping the `Waiter` would
+                // otherwise wake another consumer to pop in its place.
                 self.set_flags(0);
                 return;
             }
@@ -252,8 +254,8 @@ impl Waiter {
     }
 
     /// Wakes another consumer of the group. A consumer calls this method if it finds messages without being woken by a
-    /// commit, for example after a lease has expired. An expired lease wakes no consumer, although it may free more
-    /// messages than one pop takes.
+    /// commit, for example after a lease has expired. An expired lease may free enough messages for several consumers,
+    /// but its expiry wakes none of them.
     pub fn wake_another(&self) {
         if self.is_registered
             && self.consumers != 0
@@ -285,9 +287,10 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
     shared().is_some_and(|s| entries(s).iter().any(|entry| entry.consumers.load(SeqCst) == gathering))
 }
 
-/// Sleeps while another consumer of the group delays its pop ([`gather`]), but not past the time `end`. If two
-/// consumers of a group waited for messages to accumulate at the same time, each would get only half of them. Stops
-/// sleeping and returns `true` if another consumer wakes the caller because messages may be left in the queue.
+/// Sleeps while another consumer of the group waits for messages to accumulate ([`gather`]), but not past the time
+/// `end`. If two consumers of a group waited for messages to accumulate at the same time, each would get only half of
+/// them. Stops sleeping and returns `true` if another consumer wakes the caller because messages may be left in the
+/// queue.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
     while super::clock::now() < end && another_gathers(qid, group) {
