@@ -2,11 +2,11 @@
 //! their queues when they are due. The background workers run only if `shared_preload_libraries` contains `queen`.
 //!
 //! One process, the **launcher**, starts a **worker** in each database that has work. The module [`schedule`] stores
-//! the time at which each database needs its next worker. The launcher has no database connection, because a connection
-//! would block `DROP DATABASE`, `ALTER DATABASE … RENAME` and copies of the database. A worker ends after
-//! [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to end. A worker also ends if its
-//! database has no work due within the duration [`IDLE`]. When a database without a worker has work again, the launcher
-//! starts another worker there.
+//! the time at which each database needs its next worker. The process that launches the background workers has no
+//! database connection, because a connection would block `DROP DATABASE`, `ALTER DATABASE … RENAME` and copies of the
+//! database. A worker ends after [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to
+//! end. A worker also ends if its database has no work due within the duration [`IDLE`]. When a database without a
+//! worker has work again, the launcher starts another worker there.
 //!
 //! If the launcher was terminated or has crashed, PostgreSQL restarts it. If a worker was terminated or has crashed,
 //! the launcher starts another one.
@@ -69,8 +69,8 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
         running.retain(|(_, worker)| worker.is_running());
         let sleep = if settings::background_worker() { start_due_workers(&mut running) } else { schedule::LONGEST };
         if !BackgroundWorker::wait_latch(Some(sleep)) {
-            // End the launcher with exit status 1, because PostgreSQL does not restart background workers that end with
-            // status 0.
+            // End the process that launches queen's workers with exit status 1, because PostgreSQL does not restart
+            // background workers that end with status 0.
             worker::exit_for_restart();
         }
     }
@@ -131,9 +131,9 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
     }
 }
 
-/// Runs the background worker that subscribes a pop's consumer group in a separate transaction while the pop waits. The
-/// subscribing worker needs a lock timeout, because the pop that waits for it may hold a lock that the worker needs.
-/// PostgreSQL's deadlock detection does not see waits for background workers.
+/// Runs the background worker that subscribes a pop's consumer group in a separate transaction while the pop waits. A
+/// background worker that subscribes a consumer group needs a lock timeout, because the pop that waits for it may hold
+/// a lock that the worker needs. PostgreSQL's deadlock detection does not see waits for background workers.
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
@@ -146,7 +146,7 @@ pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
 }
 
 /// Runs a short step of maintenance, and replays one batch of dead letters. Returns the time until the next step of
-/// maintenance or the next batch of dead letters is due.
+/// maintenance or the next replay of dead letters is due.
 fn work() -> Duration {
     let maintenance = maintenance::step();
     let replays = replay_plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));

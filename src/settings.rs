@@ -170,8 +170,8 @@ pub fn declare() {
 
 /// Returns the session's tenant. Returns `PermissionDenied` if the session set `queen.tenant` without permission before
 /// the library was loaded. When PostgreSQL loads the library, it resets each setting that the session had no right to
-/// set. A session must not get the default tenant by a reset, because a superuser may have bound its login to another
-/// tenant.
+/// set. A session must not get the default tenant through a reset of the setting `queen.tenant`, because a superuser
+/// may have bound its login to another tenant.
 pub fn tenant() -> Result<u128> {
     if TENANT_WAS_SET.load(Relaxed) {
         if was_refused("queen.tenant") {
@@ -248,7 +248,7 @@ pub fn early_lock_release() -> bool {
     EARLY_LOCK_RELEASE.get()
 }
 
-/// Returns whether to decrypt payloads that were already encrypted when they were pushed.
+/// Returns whether reading a message also decrypts a payload that its producer pushed as ciphertext.
 pub fn decrypt_imported_payloads() -> bool {
     DECRYPT_IMPORTED_PAYLOADS.get()
 }

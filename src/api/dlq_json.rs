@@ -16,7 +16,8 @@ use queen_core::id;
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
-/// Maximum size in bytes of a page of listed dead letters. A dead letter that exceeds it gets a page of its own.
+/// Maximum size in bytes of a page of listed dead letters. A dead letter that exceeds the page size gets a page of its
+/// own.
 const PAGE_BYTES: usize = 16 << 20;
 
 arguments! {
@@ -26,7 +27,7 @@ arguments! {
 }
 
 impl PreviewArguments {
-    /// Returns `None` if the caller wants whole payloads.
+    /// Returns the length to which payloads are shortened, or `None` if the caller wants whole payloads.
     fn max_chars(&self) -> Result<Option<usize>> {
         let chars = arguments::not_negative(self.payload_chars, "payload_chars", 0)? as usize;
         Ok(self.payload_chars.map(|_| chars))

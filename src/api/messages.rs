@@ -174,8 +174,8 @@ pub fn messages(
         None => usize::MAX,
         limit => arguments::not_negative(limit, "max_rows", 0)? as usize,
     };
-    // Warn about omitted messages only if `max_rows` has its default value, because callers that choose another limit
-    // expect an incomplete result.
+    // Warn that the list of messages was cut off only if `max_rows` has its default value, because callers that choose
+    // another limit expect an incomplete result.
     let is_default_limit = args.max_rows == Some(DEFAULT_MAX_ROWS);
     let filter = MessageFilter {
         queue: args.queue,

@@ -114,8 +114,8 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
             }
             commits.commit();
             if !consumer.has_group.get() {
-                // Another transaction is creating or dropping the consumer group, so retry the pop soon. Subscribing
-                // the group late could make it skip the messages pushed in the meantime.
+                // Another transaction is creating or dropping the consumer group, so retry the pop soon. A new group
+                // may skip the messages that were pushed before a pop subscribes it.
                 Waiter::new(&[], &consumer.group).sleep(waiters::UNREGISTERED_SLEEP_MS);
                 continue;
             }
@@ -138,7 +138,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
 }
 
 /// Exclusive upper limit for `gather_ms`, the time that a consumer waits for its batch to fill. A consumer acknowledges
-/// its previous batch only after waiting for the next to fill, so that wait must be shorter than any lease.
+/// its previous batch only after waiting for new messages to accumulate, so that wait must be shorter than any lease.
 const GATHER_LIMIT_MS: i32 = 1000;
 
 /// The default of `gather_ms`.
@@ -191,8 +191,9 @@ impl Consumer {
         self.batch > 1 && self.gather_ms > 0
     }
 
-    /// Waits for the next batch to fill, which only one consumer of a group does at a time. Waits for only three
-    /// quarters of `gather_ms`, because the batch's first message has usually arrived already.
+    /// Waits for messages to accumulate before a pop, which only one consumer of a group does at a time. Lets messages
+    /// accumulate for only three quarters of the time that the consumer allows (`gather_ms`), because the oldest
+    /// message has usually been waiting already.
     fn gather_after_first_message(&self, qid: i64, end: i64) {
         let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, end);
         if !has_backlog {

@@ -261,9 +261,9 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
     Ok(out)
 }
 
-/// Returns the messages as JSON for the sidecar. Writes shared values, such as the creation time, only once for
-/// messages that were stored together. Copies payloads byte for byte, because parsing JSON would change numbers and the
-/// order of keys.
+/// Returns the messages as JSON for the sidecar. The JSON contains shared values, such as the creation time, only once
+/// for messages that were stored together. Copies payloads byte for byte, because parsing JSON would change numbers and
+/// the order of keys.
 fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     let batches = &search.found;
     let opener = Opener::new();

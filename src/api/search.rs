@@ -55,7 +55,8 @@ pub fn search_messages(call: &Call, args: SearchArguments<'_>) -> Result<Datum> 
         from: args.from.map_or(i64::MIN, |time| time.0),
         to: args.to.map_or(i64::MAX, |time| time.0),
         after: place(args.after)?,
-        // Read messages of every status, because the search checks its time limit only when it gets a message.
+        // Filter messages by status only after reading them, so that the search can check its time limit after each
+        // message.
         status: None,
         max_rows: if max_rows == 0 { 0 } else { usize::MAX },
         skip: 0,

@@ -46,7 +46,7 @@ pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
     let Some(timer) = tables::timer::find(tenant, args.queue, args.timer_key) else {
         return Ok(call.null());
     };
-    // If the queue does not exist yet, it has no redaction options, so the message is not redacted.
+    // If the queue does not exist yet, it has no redaction options, so no field of the scheduled message is hidden.
     let queue = tables::queue::find(&Tables::default(), tenant, &timer.queue)?;
     let content = ContentReader::new(args.redacted, None)?.read_content(&StoredContent {
         queue: queue.as_ref(),

@@ -101,8 +101,8 @@ pub(super) fn until_ready(
         let with_messages = existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now));
         let mut ready: Vec<_> = with_messages.map(|queue| WatchedQueue { needs_pop_now, ..queue.clone() }).collect();
         // If the group or its queue was dropped, let the consumer pop, which subscribes the group again. If the
-        // consumer of a dropped group kept waiting, it would subscribe only after the next push, and could miss that
-        // message.
+        // consumer of a dropped group kept waiting, its pop would recreate the group only after the next push, and
+        // could miss that message.
         for before in last_check.iter().filter(|before| before.has_group) {
             let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
             if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {

@@ -67,8 +67,9 @@ fn respond(call: &Call, position: &Position, queues: Option<&str>) -> Datum {
     call.row(&[Value::Text(&format!("{{\"position\":\"{}\",{changes}}}", position.text()))])
 }
 
-/// Returns the tenants and names of the queues with these ids, as elements of a JSON array. Returns `None` if one of
-/// the queues was dropped, because clients that wait for a dropped queue must pop again to create it.
+/// Returns the tenants and names of the queues with these ids, as elements of a JSON array. Returns `None` instead of
+/// the names if one of the queues was dropped, because clients that wait for a dropped queue must pop again to recreate
+/// the queue.
 fn queues_as_json(qids: &[i64]) -> Option<String> {
     let tables = Tables::default();
     let mut elements = Vec::with_capacity(qids.len());
