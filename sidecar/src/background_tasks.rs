@@ -89,7 +89,7 @@ async fn run_due(
         Some(client) => client,
         None => client.insert(app.database.target.connect().await?),
     };
-    // While an administrator has paused pushes, replay no dead letters: the sidecar can buffer only pushes on disk.
+    // Replay no dead letters while an administrator has paused pushes, because a replay pushes messages too.
     if !app.maintenance.pushes_paused() {
         client.simple_query(&format!("CALL queen.run_replays(1000, {all_tenants})")).await?;
         if *next_maintenance <= Instant::now() {

@@ -87,8 +87,8 @@ pub struct Config {
     /// Confirm that clients reach this server only through a proxy that sets or removes x-queen-tenant on each request
     #[arg(long, env = "QUEEN_KV_TRUSTED_PROXY", default_value_t = false, value_parser = BoolishValueParser::new(), action = Set)]
     pub trusted_proxy: bool,
-    /// Run replay plans, retention and housekeeping, and deliver scheduled messages; with false, only PostgreSQL's
-    /// background workers do this work
+    /// Run planned replays of dead letters, delete old messages and unused rows, and deliver scheduled messages; with
+    /// false, only PostgreSQL's background workers do this work
     #[arg(long, env = "QUEEN_RUN_REPLAYS", default_value_t = true, value_parser = BoolishValueParser::new(), action = Set)]
     pub run_replays: bool,
     /// Format of the log

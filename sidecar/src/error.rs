@@ -70,8 +70,8 @@ impl IntoResponse for Problem {
 /// The reason why a call to PostgreSQL has returned no result.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// No connection to PostgreSQL was available, so nothing was changed. The error text is the single word "pool", for
-    /// compatibility with clients of another broker, Queen MQ.
+    /// No connection to PostgreSQL was available, so nothing was changed. The error text for a missing database
+    /// connection is the single word "pool", for compatibility with clients of another broker, Queen MQ.
     #[error("pool")]
     NoConnection,
     /// The sidecar has refused the request for lack of memory, before changing anything.
@@ -111,8 +111,8 @@ impl CallError {
         }
     }
 
-    /// Returns the kind of an error that queen's extension has raised. Returns `None` for errors of PostgreSQL itself
-    /// and of the connection.
+    /// Returns the kind of an error that queen's extension has raised. Errors of PostgreSQL itself and of the
+    /// connection have no kind, so they return `None`.
     pub fn kind(&self) -> Option<ErrorKind> {
         let CallError::Refused { state, .. } = self else { return None };
         ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state)

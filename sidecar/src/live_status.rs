@@ -74,7 +74,7 @@ struct History {
 struct Past {
     at: Instant,
     /// How many messages had been pushed and processed when this snapshot was taken, for each consumer group and in
-    /// total. A group's counts are keyed by a hash of its queue's name and its own name, to save memory.
+    /// total. A group's message counts are keyed by a hash of its queue's name and its own name, to save memory.
     counts: HashMap<u64, Counts>,
 }
 
@@ -100,7 +100,8 @@ impl LiveStatus {
         Ok(Now { status: status.clone(), failure: view.failure.clone(), next_in: pause.max(sample.time_left()) })
     }
 
-    /// Returns a tenant's cached status. Evicts every cached status that no client has requested for ten minutes.
+    /// Returns the cached status of a tenant's queues. Evicts every cached status that no client has requested for ten
+    /// minutes.
     fn view(&self, tenant: Tenant) -> SharedView {
         let mut tenants = self.tenants.lock();
         tenants.retain(|_, (looked, _)| looked.elapsed() < HISTORY_LENGTH);

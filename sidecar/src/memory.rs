@@ -3,8 +3,8 @@
 //!
 //! - Request bodies and responses up to [`SMALL`] bytes do not count towards the memory limits.
 //! - Bodies above [`MEDIUM`] bytes may together use three quarters of a memory budget, leaving room for smaller ones.
-//! - An HTTP body larger than its whole memory budget is accepted if no other body above [`MEDIUM`] bytes is using that
-//!   budget, so that even the smallest budget admits the largest request.
+//! - An HTTP body that alone exceeds the memory budget for all requests, or for all responses, is accepted if no other
+//!   body above [`MEDIUM`] bytes is using that budget, so that even the smallest budget admits the largest request.
 //! - A request never waits for memory while it has reserved some, so requests cannot deadlock.
 
 use crate::error::CallError;
@@ -104,8 +104,8 @@ impl MemoryPermit {
         self.bytes
     }
 
-    /// Shrinks the memory reservation to `bytes`. Releases all reserved memory and returns `None` if `bytes` is at most
-    /// [`SMALL`].
+    /// Shrinks the memory reservation to `bytes`. If the new size `bytes` is too small to count ([`SMALL`] or less),
+    /// releases the whole reservation and returns `None`.
     pub fn shrink_to(mut self, bytes: usize) -> Option<MemoryPermit> {
         let pages = bytes.div_ceil(PAGE);
         let free_rest = |permit: &mut OwnedSemaphorePermit| {

@@ -20,7 +20,7 @@ pub const COUNTS: Statement = include_str!("../sql/sample.sql");
 pub const QUEUES: Statement = include_str!("../sql/queues.sql");
 /// Returns metrics of dead letters and scheduled messages, and the time since old data was last cleaned up.
 pub const DLQ_METRICS: Statement = include_str!("../sql/dlq_metrics.sql");
-/// Returns the most recently written partitions. The query takes the name of a queue, or NULL for all queues.
+/// Returns the most recently written partitions. The parameter `$1` is the name of a queue, or NULL for all queues.
 pub const LAST_WRITTEN: Statement = include_str!("../sql/last_written.sql");
 /// Returns the problems that need an operator's attention, and how far each consumer group is behind.
 pub const STATUS: Statement = "SELECT queen.status(NULL)::text";

@@ -6,9 +6,9 @@ use std::process::Command;
 
 const SECRETS: [&str; 4] = ["DATABASE_URL", "PGPASSWORD", "JWT_SECRET", "JWT_PUBLIC_KEY"];
 
-/// Re-executes this program with the secrets from files, such as `JWT_SECRET_FILE`, in its environment. `exec` is
-/// needed because a process cannot safely change its own environment. Fails if a secret's file is unreadable, or if a
-/// secret is given both directly and as a file.
+/// Re-executes this program with the secrets from files, such as `JWT_SECRET_FILE`, in its environment. The program
+/// restarts itself to set environment variables, because a running process cannot change them safely. Fails if a
+/// secret's file is unreadable, or if a secret is given both directly and as a file.
 pub fn read_files() -> Result<(), String> {
     let program = std::env::current_exe().map_err(|e| format!("cannot find this program: {e}"))?;
     let mut command = Command::new(program);

@@ -48,7 +48,7 @@ pub struct AuthConfig {
     /// Require a token for /metrics and /metrics/prometheus, with a role that may read
     #[arg(long, env = "JWT_PROTECT_METRICS", default_value_t = false, value_parser = BoolishValueParser::new(), action = ArgAction::Set)]
     pub jwt_protect_metrics: bool,
-    /// Claim with the name of one role
+    /// JWT claim that contains the caller's role as a single string
     #[arg(long, env = "JWT_ROLES_CLAIM", default_value = "role")]
     pub jwt_roles_claim: String,
     /// Claim with a list of role names

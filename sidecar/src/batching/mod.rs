@@ -260,7 +260,7 @@ fn shard_key<T: Hash + PartialEq>(mut values: impl Iterator<Item = T>) -> Option
 /// Returns one hash for each distinct partition to which a request pushes, or whose messages it acknowledges.
 fn conflict_keys(partitions: impl Iterator<Item = impl Hash>) -> Vec<u64> {
     let mut keys: Vec<u64> = partitions.map(hash).collect();
-    // Remove duplicate hashes by sorting, which is fast even for a request with 100,000 partitions.
+    // Remove duplicate conflict keys by sorting, which is fast even for a request with 100,000 partitions.
     keys.sort_unstable();
     keys.dedup();
     keys

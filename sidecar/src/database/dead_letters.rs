@@ -18,7 +18,8 @@ pub const EVENTS: Statement = include_str!("../../sql/dlq_events.sql");
 /// Lists replay plans, the newest first.
 pub const PLANS: Statement = include_str!("../../sql/replay_plans.sql");
 /// Lists at most `$4` dead letters of the replay plan `$1`. `$2` optionally filters the dead letters by their state in
-/// the plan. `$3` is the pagination cursor: the field `next` of the previous page, or NULL for the first page.
+/// the replay, such as failed. `$3` is the pagination cursor: the field `next` of the previous page, or NULL for the
+/// first page.
 pub const PLAN_RECORDS: Statement = r#"
     SELECT json_build_object(
                'next', CASE WHEN count(*) = $4::int THEN max(r.n) END,

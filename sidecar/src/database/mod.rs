@@ -181,8 +181,9 @@ impl Database {
             if reserved.is_some() {
                 return Err(self.response_memory.count_refusal());
             }
-            // Add an eighth to the query result's size, because it may grow before the query runs again. Reserve memory
-            // for two copies of the query result: the received row and a `String`.
+            // Before repeating a query whose result was too large to fetch without reserving memory, allow for the
+            // result to grow by an eighth. Reserve memory for two copies of the query result: the received row and a
+            // `String`.
             limit = bytes + bytes / 8;
             reserved = Some(self.response_memory.reserve(2 * limit, Instant::now() + MEMORY_WAIT_TIMEOUT).await?);
         }
@@ -352,8 +353,9 @@ impl Query<'_> {
     }
 }
 
-/// A database connection that cancels its running statement when dropped. A dropped connection counts as in use until
-/// its statement ends, so that clients cannot exceed the pool's limit by starting requests and disconnecting.
+/// A database connection that cancels its running statement when dropped. If an HTTP client disconnects, its database
+/// connection counts as in use until its statement ends, so that clients cannot exceed the pool's limit by starting
+/// requests and disconnecting.
 struct ActiveConnection {
     connection: Option<Object>,
     target: Arc<Target>,

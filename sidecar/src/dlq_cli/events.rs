@@ -32,7 +32,7 @@ pub struct Events {
     /// Show all audit log events after the one with this number, the oldest first
     #[arg(long)]
     after: Option<i64>,
-    /// Show only events of this person
+    /// Show only the actions that this person has taken
     #[arg(long)]
     actor: Option<String>,
     /// Show only events with this action, such as group_paused

@@ -60,7 +60,7 @@ enum Command {
     List(list::List),
     /// Show a dead letter with its error and its history
     Show(show::Show),
-    /// Plan a replay, or show the plans
+    /// Plan a replay of dead letters, or show the planned replays
     Plan(Box<plan::Plan>),
     /// Approve another person's plan
     #[command(after_help = "\
@@ -90,7 +90,7 @@ The command fails while messages of the canary have failed again or are pending,
     },
     /// Continue a paused plan
     Resume(plan_steps::Start),
-    /// End a plan; messages that it has replayed stay in their queues
+    /// End a replay plan; messages that it has replayed stay in their queues
     #[command(after_help = "\
 Examples:
   queen dlq cancel PLAN --note 'wrong filter'")]

@@ -42,7 +42,7 @@ pub struct Plan {
     /// Why the messages to replay became dead letters
     #[arg(long, required_unless_present_any = ["list", "status"])]
     reason: Option<String>,
-    /// How the cause was fixed, for example the number of a change or ticket
+    /// How the cause of the failures was fixed, for example the number of a change or ticket
     #[arg(long, required_unless_present_any = ["list", "status"])]
     remediation: Option<String>,
     /// Send the messages to this queue [default: each to its own queue]
@@ -54,13 +54,13 @@ pub struct Plan {
     /// Replay this many messages per second
     #[arg(long, default_value = "10")]
     rate: String,
-    /// Replay this many messages first, then stop and wait
+    /// Replay this many messages first, then stop until an operator or --auto-widen continues the replay
     #[arg(long, default_value_t = 10)]
     canary: i32,
     /// Continue automatically once consumers have finished the trial messages (--canary) and none has failed again
     #[arg(long)]
     auto_widen: bool,
-    /// After this time, the plan cannot be approved, started or continued
+    /// After this time, the planned replay cannot be approved, started or continued
     #[arg(long, default_value = "24 hours", value_name = "INTERVAL")]
     expires_in: String,
     /// Fail if more dead letters than this are selected
@@ -73,14 +73,14 @@ pub struct Plan {
     repair_file: Option<PathBuf>,
     #[arg(skip)]
     repair: Option<Box<RawValue>>,
-    /// Show what the plan would do, but do not create it
+    /// Show what the planned replay would do, but do not create the plan
     #[arg(long)]
     dry_run: bool,
     /// Also show the payloads in the sample of the selected dead letters
     #[arg(long = "payload")]
     #[serde(skip)]
     show_payload: bool,
-    /// List the plans instead of creating one
+    /// List the planned replays instead of planning a new one
     #[arg(long, conflicts_with_all = ["status", "reason"])]
     #[serde(skip)]
     list: bool,

@@ -11,8 +11,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use uuid::Uuid;
 
-/// Replays dead letters of the running replay plans for 250 ms. The command `queen dlq` calls `queen.run_replays`
-/// itself, so it needs no sidecar or background worker.
+/// Continues the running replays of dead letters for 250 ms. The command `queen dlq` calls `queen.run_replays` itself,
+/// so it needs no sidecar or background worker.
 const RUN_REPLAYS: &str = "CALL queen.run_replays(250)";
 
 /// Arguments of `queen dlq approve` and `queen dlq cancel`.
@@ -54,12 +54,12 @@ impl Start {
     }
 }
 
-/// Arguments of `queen dlq widen`.
+/// Arguments of `queen dlq widen`, which continues a replay after its first few messages.
 #[derive(Args)]
 pub struct Widen {
     #[command(flatten)]
     start: Start,
-    /// Continue although the plan's trial messages (the canary) have failed again or are pending
+    /// Continue the replay although its first messages (the canary) have failed again or are not processed yet
     #[arg(long)]
     force: bool,
 }

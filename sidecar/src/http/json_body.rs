@@ -11,7 +11,7 @@ use std::fmt;
 pub const MAX_ELEMENTS: usize = 100_000;
 
 /// The keys of a request body whose arrays may have at most [`MAX_ELEMENTS`] elements. Arrays inside message payloads
-/// may have more elements, because the sidecar does not parse payloads.
+/// may have any number of elements, because the sidecar does not parse payloads.
 const LIMITED_LISTS: [&str; 6] = ["items", "acknowledgments", "operations", "requiredLeases", "ids", "traceNames"];
 
 /// Keys to suggest in the error if a client sends a bare array instead of an object such as `{"items": […]}`.
@@ -141,8 +141,8 @@ impl<'de> Visitor<'de> for KnownKeys<'_> {
 }
 
 /// Returns 400 if a JSON array has more than [`MAX_ELEMENTS`] elements. In a request's `operations` array, the elements
-/// of nested `items` arrays also count towards [`MAX_ELEMENTS`]. Accepts a value that is not an array, because the
-/// route reports a clearer error when it parses the value.
+/// of nested `items` arrays also count towards [`MAX_ELEMENTS`]. JSON that is not an array passes this length check,
+/// because the route reports a clearer error when it parses it.
 pub fn check_length(list: &str, name: &str) -> Result<(), Problem> {
     // An element and its comma take at least two bytes, so a short JSON text cannot exceed `MAX_ELEMENTS`.
     if list.len() <= 2 * MAX_ELEMENTS {

@@ -39,7 +39,8 @@ const ANSWER_GRACE: Duration = Duration::from_secs(2);
 const RETRY_AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Initial and maximum backoff of a long poll when messages are ready, but another transaction locks their partition.
 const RETRY_AFTER_DUE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
-/// If a pop waits at least this long before it creates its consumer group, the group gets messages pushed meanwhile.
+/// If a group's first pop is held up in the sidecar for at least this long, the new group also gets the messages pushed
+/// meanwhile.
 const PROMPT: Duration = Duration::from_millis(50);
 /// Amounts of memory that a pop tries to reserve for its response, largest first.
 const FIRST_RESERVATIONS: [usize; 3] = [64 << 20, 16 << 20, MEDIUM];
@@ -84,8 +85,8 @@ struct Attempt {
     request: Arc<PopRequest>,
     client: Client,
     began: Instant,
-    /// If the pop waits at least this long and then creates its consumer group, the group also gets the messages that
-    /// were pushed while the pop waited.
+    /// If a group's first pop is held up in the sidecar for at least this long, the new group also gets the messages
+    /// that were pushed in the meantime.
     min_counted_wait: Duration,
     memory_deadline: Instant,
 }

@@ -59,7 +59,8 @@ pub async fn update(pops: &Pops, which: Which) {
     }
     for (tenant, queues) in by_tenant {
         for queues in queues.chunks(MAX_QUEUES_PER_CALL) {
-            // Ignore database errors, because the sidecar asks PostgreSQL about these long polls every second.
+            // Ignore database errors, because every second the sidecar asks PostgreSQL again for the time at which its
+            // long polls can expect messages.
             _ = update_queues(pops, tenant, queues).await;
         }
     }

@@ -158,8 +158,9 @@ struct Message<'a> {
 
 impl PopRequest {
     /// Runs the pop, and returns a response that fits into `memory` bytes. If the pop creates a consumer group for new
-    /// messages only, with no start time, the group also gets those pushed within the last `waited` interval. Fails
-    /// with [`RESPONSE_TOO_LONG`], and leases nothing, if a single message needs more than `memory` bytes.
+    /// messages only, with no start time, the group also gets those pushed while the request was held up in the sidecar
+    /// (`waited`). Fails with [`RESPONSE_TOO_LONG`], and leases nothing, if a single message needs more than `memory`
+    /// bytes.
     pub async fn pop(&self, database: &Database, memory: usize, waited: Option<Duration>) -> Result<Popped, CallError> {
         let starts_now = self.subscription_mode == "new" && self.subscription_from.is_none();
         let waited_seconds = waited.filter(|_| starts_now).map(|waited| waited.as_secs_f64());

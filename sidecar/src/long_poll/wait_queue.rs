@@ -32,7 +32,8 @@ pub struct Signal {
     pub changes: u64,
     /// Time at which messages may become available without a commit, for example because a lease expires.
     pub next_delivery: Option<Instant>,
-    /// Whether the field `next_delivery` has been refreshed from PostgreSQL since the last pop that found no messages.
+    /// Whether the expected time of the next message has been refreshed from PostgreSQL since the last pop that found
+    /// no messages.
     pub is_next_delivery_known: bool,
     /// Whether the consumer group skips all but the newest message of each partition, or `None` if this is unknown.
     pub conflation: Option<bool>,

@@ -53,8 +53,8 @@ impl Buffer {
         Buffer { folder, database: Mutex::default(), pending: watch::Sender::default() }
     }
 
-    /// Opens the push buffer's file if it is closed. Fails if the file is inaccessible, damaged, or in use by another
-    /// process.
+    /// Opens the file for buffered pushes if it is closed. Fails if the file is inaccessible, damaged, or in use by
+    /// another process.
     pub fn open(&self) -> Result<(), Error> {
         self.with_database(|_| Ok(()))
     }
@@ -160,7 +160,7 @@ impl Buffer {
             .unwrap_or_else(|error| Err(IoError::other(error).into()))
     }
 
-    /// Passes the push buffer's open file to the closure `work`, and closes the file if the closure fails.
+    /// Passes the open file of buffered pushes to the closure `work`, and closes the file if the closure fails.
     fn with_database<T>(&self, work: impl FnOnce(&mut Database) -> Result<T, Error>) -> Result<T, Error> {
         let mut open = self.database.lock();
         let mut database = match open.take() {

@@ -1,8 +1,10 @@
 //! Lets administrators work on the database while clients keep running. While pushes are paused for maintenance, the
 //! sidecar keeps them in a file, the push buffer. While pops are paused, they return no messages.
 //!
-//! - When maintenance ends, new pushes are still buffered until the buffer is empty, so that messages stay in order.
-//! - Each active maintenance mode has a marker file next to the push buffer, so that the mode survives a restart.
+//! - After an administrator has resumed pushes, the sidecar buffers new ones on disk until all buffered pushes have
+//!   reached PostgreSQL, so that messages stay in order.
+//! - While pushes or pops are paused, a marker file exists in the push buffer's folder, so that the pause survives a
+//!   restart.
 
 mod buffer;
 mod resend;
@@ -29,7 +31,7 @@ pub enum Switch {
 }
 
 impl Switch {
-    /// Returns the name of the marker file that exists while this maintenance mode is on.
+    /// Returns the name of the marker file that exists while pushes, or pops, are paused for maintenance.
     fn file(self) -> &'static str {
         match self {
             Switch::Pushes => "push-maintenance",
@@ -54,7 +56,7 @@ type UnwrittenPush = (BufferedPush, oneshot::Sender<bool>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct BufferStatus {
-    /// Number of messages in the push buffer.
+    /// Number of messages that the sidecar has buffered on disk.
     pub pending: u64,
     pub failed_files: u64,
     /// Total size of the buffered pushes that PostgreSQL has refused, in bytes.
@@ -65,7 +67,8 @@ pub struct BufferStatus {
 
 impl Maintenance {
     /// Restores the maintenance modes that were on when the sidecar last stopped. Starts sending buffered pushes to
-    /// PostgreSQL. If the push buffer is unusable, pushes and pops still work, but maintenance cannot be turned on.
+    /// PostgreSQL. If the file for buffering pushes is unusable, pushes and pops still work, but an administrator
+    /// cannot pause them for maintenance.
     pub fn new(folder: &Path, database: Database) -> Maintenance {
         let buffer = Arc::new(Buffer::new(folder.to_owned()));
         let opened = buffer.open();
@@ -114,16 +117,16 @@ impl Maintenance {
         self.pushes_paused() || *self.pending.borrow() > 0
     }
 
-    /// Writes a push to the push buffer, and returns whether the write succeeded. The push reaches the push buffer even
-    /// if its client disconnects.
+    /// Buffers a push on the sidecar's disk, and returns whether the write succeeded. The push is written to the
+    /// sidecar's disk even if its client disconnects.
     pub async fn store(&self, push: BufferedPush) -> bool {
         let (written, answer) = oneshot::channel();
         self.writer.send((push, written)).is_ok() && answer.await.unwrap_or(false)
     }
 
     /// Turns a maintenance mode on, and blocks until the setting is on disk. Maintenance mode does not affect requests
-    /// that are already in progress. Returns an error, and does not turn maintenance on, if the push buffer's folder
-    /// cannot be used.
+    /// that are already in progress. Returns an error, and leaves the maintenance mode off, if the folder for buffering
+    /// pushes cannot be used.
     pub fn turn_on(&self, switch: Switch) -> Result<(), Error> {
         self.buffer.open()?;
         let _turning = self.turning.lock();
@@ -166,7 +169,8 @@ impl Maintenance {
     }
 }
 
-/// Writes pushes to the push buffer. Pushes that arrive while the disk is busy are written together.
+/// Writes pushes to the file that buffers them during maintenance. Pushes that arrive while the disk is busy are
+/// written together.
 async fn write(buffer: Arc<Buffer>, mut unwritten: mpsc::UnboundedReceiver<UnwrittenPush>) {
     let mut group = Vec::new();
     while unwritten.recv_many(&mut group, MAX_PUSHES_PER_SYNC).await > 0 {

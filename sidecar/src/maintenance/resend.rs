@@ -26,8 +26,8 @@ struct RefusedPush<'a> {
     items: &'a RawValue,
 }
 
-/// Moves pushes from the push buffer to PostgreSQL until the sidecar stops. The callback `store` must write a JSON
-/// array of messages to the database atomically.
+/// Moves the pushes that were buffered on disk to PostgreSQL until the sidecar stops. The callback `store` must write a
+/// JSON array of messages to the database atomically.
 pub async fn run<F>(buffer: Arc<Buffer>, mut is_paused: watch::Receiver<bool>, store: impl Fn(Tenant, String) -> F)
 where
     F: Future<Output = Result<(), CallError>>,

@@ -18,7 +18,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Returns the statistics between the query parameters `from` and `to`, limited to the last hour.
+    /// Returns the request and message counts between the query parameters `from` and `to`, limited to the last hour.
     pub fn of(context: &Context) -> Activity {
         let given = |name: &str| {
             let seconds = timestamps::parse(context.param(name)?)?.unix_timestamp();

@@ -112,7 +112,8 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));
         return Err(Problem::new(StatusCode::FORBIDDEN, error));
     }
-    // Leave out the admin-only options, because writing their old values could undo an admin's concurrent change.
+    // Remove the admin-only options from this request, because rewriting even unchanged values could undo an admin's
+    // concurrent change.
     let mut options = match change.mode {
         "merge" => change.options,
         _ => serde_json::from_str(&wanted.to_json()).map_err(|_| CallError::Lost)?,

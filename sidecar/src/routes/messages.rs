@@ -53,8 +53,9 @@ pub async fn list(context: Context) -> HandlerResult {
     Ok(json(StatusCode::OK, list.query(&context).await?))
 }
 
-/// Returns the most recently written partitions, so that listing messages need not read every partition. Returns
-/// `None`, meaning all partitions, if fewer than [`MAX_PARTITIONS`] partitions are found.
+/// Returns the most recently written partitions, so that listing messages need not read every partition. Returns `None`
+/// instead of a list if fewer than [`MAX_PARTITIONS`] partitions are found, because the caller can then read all of
+/// them.
 async fn last_written(context: &Context, queue: Option<String>) -> Result<Option<Vec<String>>, CallError> {
     let sample = context.sample(LAST_WRITTEN, &[queue]).await?;
     let written = sample.result.as_array().filter(|written| written.len() >= MAX_PARTITIONS);

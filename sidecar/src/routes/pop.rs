@@ -79,7 +79,8 @@ fn paused(conflation: Option<bool>) -> Response {
     }
 }
 
-/// Returns the queues or the partition to pop from. The URL parameters are `[]`, `[queue]` or `[queue, partition]`.
+/// Returns the queues or the partition to pop from. The argument `path` contains the names from the request's URL:
+/// none, a queue, or a queue and a partition.
 fn target(context: &Context, path: Vec<String>) -> Result<Target, Problem> {
     let mut path = path.into_iter();
     let Some(queue) = path.next() else {

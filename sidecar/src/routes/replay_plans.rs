@@ -63,8 +63,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
 }
 
 /// Summarises the dead letters of a planned replay, by calling the user-defined SQL function that each queue names in
-/// its option `deadLetterEffect`. Returns JSON `null` if no queue in the replay plan sets `deadLetterEffect`. If a
-/// user-defined function fails or times out, returns the error as JSON, so that the replay's preview still works.
+/// its option `deadLetterEffect`. Returns JSON `null` if no queue of the selected dead letters has such a summary
+/// function. If a user-defined function fails or times out, returns the error as JSON, so that the replay's preview
+/// still works.
 async fn effect(context: &Context, body: &str) -> Value {
     let params: [Param<'_>; 1] = [&body];
     let call = Call::new(CallKind::Expensive, context.caller.tenant, EFFECT, &params);

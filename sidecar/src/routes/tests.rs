@@ -73,7 +73,8 @@ async fn pushes_are_buffered_during_push_maintenance() {
     assert_eq!(body[1]["message_id"], body[2]["message_id"]);
     let (_, body) = server.json("GET", SWITCH, "").await;
     assert_eq!((&body["bufferedMessages"], &body["bufferStats"]["dbHealthy"]), (&json!(3), &json!(false)));
-    // When maintenance ends, new pushes are still buffered on disk until the older ones have reached PostgreSQL.
+    // After an administrator has resumed pushes, the sidecar buffers new ones on disk until all buffered pushes have
+    // reached PostgreSQL.
     server.json("POST", SWITCH, r#"{"enabled":false}"#).await;
     let (status, body) = server.json("POST", "/api/v1/push", r#"{"items":[{"queue":"q","payload":4}]}"#).await;
     assert_eq!((status, &body[0]["status"]), (201, &json!("buffered")));
