@@ -289,9 +289,9 @@ pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
     }
 }
 
-/// Makes pops return to a partition that is consumed in parallel whenever one of the group's unfinished messages is due
-/// for redelivery. Call this function when a group that has so far named a partition in every pop begins to pop from
-/// any partition, because such a group has no delivery hints for its redeliveries yet.
+/// Schedules a check of a parallel partition for each time at which one of the group's unfinished messages is due for
+/// redelivery. Call this function when a group that has so far named a partition in every pop begins to pop from any
+/// partition, because such a group has no delivery hints for its redeliveries yet.
 pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
     for delivery in delivery::of_partition(tables, gid, pid) {
         add_for_delivery(tables, gid, pid, delivery.due_at);

@@ -28,8 +28,8 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
     let log_end = segment::tail(tables, pid, Visibility::CommittedNow).offset + 1;
     let mut next = segment::first_since(tables, pid, start);
     while let Some(from) = next.take() {
-        // Track where the time interval whose messages are being counted ends (an index into `times`), and how many
-        // table rows were read for it.
+        // The current time interval ends at `times[interval_end]`, and `segments` counts the rows read in that
+        // interval.
         let (mut interval_end, mut segments) = (0, 0);
         segment::walk_heads(tables, pid, from, i64::MAX, |head, _| {
             if head.created_at >= end {

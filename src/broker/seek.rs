@@ -201,8 +201,8 @@ fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: 
 pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, start_at: i64) -> Result<i64> {
     let mut changed = 0;
     for queue in queue::of_tenant(tables, tenant)? {
-        // Skip queues to which the group is not subscribed, because changing the group's start time takes a lock for
-        // each queue.
+        // Skip queues to which the group is not subscribed, because changing the time from which the group gets
+        // messages takes a lock for each queue.
         if subscription::find(tables, queue.qid, group_name).is_some() {
             changed += i64::from(set_start(tables, &queue, group_name, start_at));
         }

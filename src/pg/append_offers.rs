@@ -7,7 +7,7 @@
 //! the messages of concurrent pushes tells their sessions whether it has committed. Each session whose messages another
 //! session has stored then waits until that commit is as durable as its own `synchronous_commit` demands.
 //!
-//! - A session that takes over the messages of a waiting transaction stores either all of them or none.
+//! - If a session stores the messages of a concurrent push along with its own, it stores all of them or none.
 //! - A transaction lets another session store its messages only if it has written nothing else, because it cannot roll
 //!   back messages that the other session has committed.
 //! - A transaction stores messages of other sessions only when it is about to commit. If a transaction rolls back after

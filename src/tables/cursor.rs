@@ -350,8 +350,7 @@ pub fn cancel_creation(gid: i64, pid: i64) {
 }
 
 /// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
-/// them. The
-/// caller must lock each returned cursor and check that it still holds the lease.
+/// them. The caller must lock each returned cursor and check that the cursor's row still contains this lease id.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
     let mut found = pairs(tables, 1, Value::Uuid(lease));
     found.push(cursor_of_lease(lease));

@@ -99,9 +99,9 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,
-    /// The index keys ([`kind`]) by which to find dead letters with the same error as this one, whichever failure class
-    /// (such as transient) they have. All failure classes are searched, because one error may be classified differently
-    /// over time.
+    /// The hashes, in the indexed column [`kind`], by which to find dead letters with the same error as this one,
+    /// whichever failure class (such as transient) they have. All failure classes are searched, because one error may
+    /// be classified differently over time.
     kinds: [u128; Class::ALL.len()],
     pub fingerprint: String,
     pub failed_at: i64,

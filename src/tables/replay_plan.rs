@@ -22,8 +22,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         tenant: read_id(&row["tenant"])?.unwrap_or_default(),
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
-        // A newer version of queen may have written an unknown state, so treat such a replay plan as expired, which
-        // keeps it from replaying anything.
+        // If a newer version of queen has given a replay plan a state that this version does not know, treat the plan
+        // as expired, which keeps it from replaying anything.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),
         planned_by: row["planned_by"].value()?.unwrap_or_default(),
         approved_by: row["approved_by"].value()?,

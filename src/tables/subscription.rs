@@ -213,8 +213,8 @@ impl OtherColumns {
     }
 }
 
-/// Reads the row of a group, and locks it until the transaction ends. Writers of a group's row cannot rely on the
-/// advisory lock ([`lock_group`]) alone, because queen does not take it to pause a group for too many dead letters.
+/// Reads the row of a group, and locks it until the transaction ends. The advisory lock on a group ([`lock_group`])
+/// does not exclude all writers of its row, because queen pauses a group with too many dead letters without that lock.
 fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumns)> {
     loop {
         let table = tables.subscription().borrow();

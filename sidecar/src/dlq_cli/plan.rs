@@ -106,7 +106,7 @@ impl Plan {
             filter["overtaken"] = "no".into();
         }
         self.repair = self.repair_file.as_deref().map(read_payload).transpose()?;
-        // Do a dry run first, to avoid creating an empty replay plan.
+        // Count the selected dead letters in a dry run first, to avoid planning a replay of none.
         let is_dry_run = std::mem::replace(&mut self.dry_run, true);
         let mut plan = db.call(MAKE_PLAN, &[&json_text(&self)?]).await?;
         if plan["planned"] == 0 {

@@ -118,9 +118,9 @@ pub async fn notify(context: Context, body: Bytes) -> HandlerResult {
     Ok(ok(&value!({ "status": "ok" })))
 }
 
-/// The roles of clients, most powerful first, as (name, method and path of a route that needs the role, the kinds of
-/// access that `/auth/me` reports for the role). The handler of `/auth/me` finds a caller's role by checking, for each
-/// role, whether the caller may use a route that needs this role.
+/// The roles of clients, most powerful first. Each role has a name, a route (method and path) that needs the role, and
+/// the kinds of access that `/auth/me` reports for it. The handler of `/auth/me` finds a caller's role by checking, for
+/// each role, whether the caller may use a route that needs this role.
 const ROLES: [(&str, Method, &str, &[&str]); 4] = [
     ("admin", Method::GET, "/api/v1/system/maintenance", &["read-only", "read-write", "admin"]),
     ("read-write", Method::POST, "/api/v1/ack", &["read-only", "read-write"]),
