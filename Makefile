@@ -30,8 +30,8 @@ test: prerequisites ## run all tests, see tests/README.md
 	cd sidecar/console && npm test
 	$(CARGO) test --no-fail-fast --workspace --exclude queen --exclude queen-tests --exclude queen-benches \
 		--features queen-jobs/opentelemetry
-	$(CARGO) test --no-fail-fast -p queen-tests --lib --test sql --test semantics --test dead_letters --test docs --test races --test model --test durability --test failover --test security --test jobs --test shards --test http
 	$(CARGO) test -p queen-tests --test performance -- --test-threads=1
+	$(CARGO) test --no-fail-fast -p queen-tests --lib --test sql --test semantics --test dead_letters --test docs --test races --test model --test durability --test failover --test security --test jobs --test shards --test http
 
 test-assert: prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
 	scripts/test-assert.sh
