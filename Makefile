@@ -13,7 +13,7 @@ PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help console console-packages python-packages pictures demo test test-assert test-sdk up shards down bench lint fmt install package prerequisites
+.PHONY: help console console-packages python-packages pictures demo test test-assert test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -22,9 +22,7 @@ help: ## list the targets
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
 	demo/run.sh
 
-test: prerequisites ## run all tests, see tests/README.md
-	@scripts/prerequisites.sh python chromium node pgbouncer patroni plproxy
-	@$(MAKE) --silent console-packages python-packages
+test: test-prerequisites ## run all tests, see tests/README.md
 	$(CARGO) xtask install $(PG_CONFIG) $(QUEEN_TEST_PROFILE)
 	$(CARGO) build -p queen-sidecar
 	cd sidecar/console && npm test
@@ -101,3 +99,7 @@ package: prerequisites ## pack the extension and the sidecar as .tar.gz and .deb
 
 prerequisites:
 	@scripts/prerequisites.sh
+
+test-prerequisites:
+	@scripts/prerequisites.sh python chromium node pgbouncer patroni plproxy
+	@$(MAKE) --silent console-packages python-packages
