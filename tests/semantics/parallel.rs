@@ -406,11 +406,9 @@ async fn seek_and_drops_need_no_entry_in_the_lock_table_for_each_partition() {
 
 #[tokio::test]
 async fn an_expired_lease_is_not_extended_while_an_open_transaction_has_its_message() {
-    let db = Db::new().await;
-    db.configure("q", r#"{"parallel": "all"}"#).await;
-    db.push("q", "a").await;
+    let db = with_messages("a").await;
     let lease = db.rows("SELECT lease_id FROM queen.pop('q')").await;
-    db.run("UPDATE queen.delivery SET due_at = now()").await;
+    db.expire_leases().await;
     let other = db.session().await;
     other.run("BEGIN").await;
     assert_eq!(other.rows("SELECT transaction_id FROM queen.pop('q', partition => 'Default')").await, "a");
