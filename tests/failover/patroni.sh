@@ -109,13 +109,17 @@ ip link add switch type bridge
 ip link set switch up
 for n in 1 2 3; do start "db$n" "$n"; done
 start client 4
-for word in ETCD_INITIAL_CLUSTER 'scope: shop'; do
-    for n in 1 2 3; do on "db$n" "$(block "$word")"; done
-done
+for n in 1 2 3; do on "db$n" "$(block ETCD_INITIAL_CLUSTER)"; done
+# Clients try db1 first, so make it a standby that lags behind: it knows neither the new database nor the new role.
+for n in 2 3; do on "db$n" "$(block 'scope: shop')"; done
+wait_for_members db2 2
+on db1 "$(block 'scope: shop')"
 wait_for_members db1 3
+on db1 "runuser -u postgres -- psql -c 'SELECT pg_wal_replay_pause()'" >/dev/null
 on db2 "$(block 'CREATE EXTENSION')" >/dev/null
 on client "cd /tmp; FILE_BUFFER_DIR=/tmp; export FILE_BUFFER_DIR; $(block 'queen serve')" >/mnt/sidecar.log 2>&1 &
 on client 'until curl -sf localhost:6632/health; do sleep 0.1; done' >/dev/null
+on db1 "runuser -u postgres -- psql -c 'SELECT pg_wal_replay_resume()'" >/dev/null
 # Pushes one message after the other, and repeats each until it is confirmed.
 on client 'for ((n = 1; ; n++)); do
     item="{\"queue\": \"q\", \"payload\": $n, \"transactionId\": \"$n\"}"
