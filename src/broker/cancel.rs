@@ -105,7 +105,7 @@ fn settle(
     offset: i64,
 ) -> Result<CancelResult> {
     let (gid, pid) = (group.gid, partition.pid);
-    if !is_parallel(queue, partition, group) {
+    let in_order = |hint| {
         let settled = match cursor::newest(tables, gid, pid) {
             Some(cursor) => cursor.committed,
             None => start_of(tables, group, partition)?,
@@ -114,8 +114,10 @@ fn settle(
             return Ok(CancelResult::Done);
         }
         let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
-        return Err(error(ErrorKind::InvalidArgument, problem)
-            .with_hint("Set the queue's option parallel to \"all\", if its messages need no order."));
+        Err(error(ErrorKind::InvalidArgument, problem).with_hint(hint))
+    };
+    if !is_parallel(queue, partition, group) {
+        return in_order("Set the queue's option parallel to \"all\", if its messages need no order.");
     }
     if settle_unreceived(tables, queue, partition, group, offset)? {
         // Wake waiting consumers at commit, because until then they cannot pop the messages that precede the cancelled
@@ -124,10 +126,8 @@ fn settle(
         return Ok(CancelResult::Cancelled);
     }
     loop {
-        // If the queue has just switched from ordered to parallel consumption, a group's progress cannot be read while
-        // a transaction from before the switch still locks the group's cursor.
         let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
-            return Ok(CancelResult::InOpenTransaction);
+            return in_order("The partition becomes parallel when its current lease ends. Try again then.");
         };
         let unsettled = received.unsettled.iter().find(|one| (one.first..=one.last).contains(&offset));
         let Some(delivery) = unsettled else { return Ok(CancelResult::Done) };

@@ -183,9 +183,7 @@ pub fn whole_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         let item = Acknowledgment { position: Position::Offset(end), status: Status::Completed };
         consumer.settle(held.cursor, Some(lease), &[item], None, None, |_| Reported::default())?;
     }
-    // Also look for the lease in partitions that are consumed in parallel, because the queue option `parallel` may have
-    // been turned on since the pop.
-    if completed == 0 || leased_from == LeasedFrom::Any {
+    if !matches!(leased_from, LeasedFrom::OneOrdered { .. }) {
         completed += parallel::complete_lease(tables, tenant, lease)?;
     }
     Ok(completed)

@@ -142,3 +142,24 @@ async fn waiting_push_is_encrypted_if_configured_meanwhile() {
         assert_eq!(counted, (plain + 1 + early, secrets - early), "{call}");
     }
 }
+
+/// Regression: the pop took over the lease, which its consumer could not find until the pop had committed. So the
+/// acknowledgment was refused, and the messages were delivered twice.
+#[tokio::test(flavor = "multi_thread")]
+async fn lease_from_before_a_switch_to_parallel_is_usable_while_another_pop_is_uncommitted() {
+    let calls = [
+        "SELECT queen.ack_lease('{lease}')",
+        "SELECT settled FROM queen.partitions p, queen.ack(p.partition_id, 'a', lease_id => '{lease}')",
+        "SELECT count(*) FROM queen.nack('{lease}', 'a', delay => '1 hour') WHERE success",
+        "SELECT count(*) FROM queen.renew_leases('{{lease}}')",
+    ];
+    for call in calls {
+        let s = sessions(2).await;
+        s[0].append("q", "x", &["a", "b"]).await;
+        let lease = s[0].one("SELECT lease_id FROM queen.pop('q')").await;
+        s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}'); SET lock_timeout = '10s'"#).await;
+        s[1].run("BEGIN; SELECT queen.pop('q')").await;
+        assert_eq!(s[0].number(&call.replace("{lease}", &lease)).await, 1, "{call}");
+        s[1].run("COMMIT").await;
+    }
+}

@@ -194,13 +194,16 @@ async fn each_group_receives_all_messages_and_a_conflating_one_the_newest() {
 #[tokio::test]
 async fn a_queue_in_use_can_become_parallel_but_not_ordered_again() {
     let db = Db::new().await;
-    db.push("q", "a b c").await;
+    db.push("q", "a b c d").await;
     let leased = db.pop(&format!("{POP}, batch => 2")).await;
     db.configure("q", PARALLEL).await;
+    assert_eq!(db.pop(POP).await.ids, "", "the partition stays ordered until the lease ends");
+    let cancel = "SELECT queen.cancel('q', message_id, 'g') FROM queen.messages('q') WHERE transaction_id = 'd'";
+    assert_eq!(db.sqlstate(cancel).await, "22023");
+    assert_eq!(db.ack(&leased, "b", "completed").await, "ok released");
     assert_eq!(db.pop(POP).await.ids, "c");
-    assert_eq!(db.ack(&leased, "b", "completed").await, "ok");
-    assert_eq!(db.ack(&leased, "a", "completed").await, "ok released");
-    assert_eq!(depth(&db).await, "0|1|2");
+    assert_eq!(db.pop(POP).await.ids, "d");
+    assert_eq!(depth(&db).await, "0|2|2");
     let (state, message) = db.error(r#"SELECT queen.configure('q', '{"parallel": "none"}')"#).await;
     assert_eq!(state, "QN006");
     assert!(message.contains("cannot be reduced"), "{message}");
@@ -293,8 +296,36 @@ async fn ack_lease_completes_a_lease_whose_partition_has_become_parallel() {
     db.push("q", "a b c").await;
     let leased = db.pop(&format!("{POP}, batch => 2")).await;
     db.configure("q", PARALLEL).await;
-    assert_eq!(db.session().await.pop(POP).await.ids, "c");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", leased.lease)).await, "2");
+    assert_eq!(db.session().await.pop(POP).await.ids, "c");
+}
+
+#[tokio::test]
+async fn an_expired_lease_does_not_keep_a_partition_from_becoming_parallel() {
+    let db = Db::new().await;
+    db.push("q", "a b c").await;
+    db.pop(&format!("{POP}, batch => 2")).await;
+    db.configure("q", PARALLEL).await;
+    assert_eq!(db.pop(POP).await.ids, "");
+    db.expire_leases().await;
+    for id in ["a", "b", "c"] {
+        assert_eq!(db.pop(POP).await.ids, id);
+    }
+    db.verify().await;
+}
+
+#[tokio::test]
+async fn a_failed_message_keeps_its_delay_and_its_failures_when_its_partition_becomes_parallel() {
+    let db = Db::new().await;
+    db.push("q", "a b").await;
+    let failed = db.pop(POP).await;
+    db.run(&format!("SELECT queen.nack('{}', 'a', delay => '1 hour')", failed.lease)).await;
+    db.configure("q", PARALLEL).await;
+    assert_eq!(db.pop(&format!("{POP}, batch => 2")).await.ids, "b");
+    db.run("UPDATE queen.delivery SET due_at = now() WHERE lease_id IS NULL; UPDATE queen.ready SET due_at = now()")
+        .await;
+    assert_eq!(db.rows(&format!("SELECT transaction_id, failures FROM queen.pop({POP})")).await, "a|1");
+    db.verify().await;
 }
 
 #[tokio::test]

@@ -122,8 +122,8 @@ struct ParallelPop<'a> {
 
 impl<'a> ParallelPop<'a> {
     /// Reads the group's cursor. If a transaction that popped messages was rolled back, makes these messages available
-    /// again. Returns `None` if the group is switching from ordered to parallel consumption, but another transaction
-    /// has locked the group's old cursor.
+    /// again. Returns `None` if the group has read the partition in order so far, and its cursor is still leased or
+    /// locked.
     fn begin(claiming: &'a Claiming<'a>) -> Result<Option<ParallelPop<'a>>> {
         let Claiming { tables, partition, group, request, .. } = *claiming;
         let (gid, pid, now) = (group.gid, partition.pid, clock::now());
@@ -138,7 +138,10 @@ impl<'a> ParallelPop<'a> {
                 (newest.received, None)
             }
             None => {
-                let cursor = match cursor::lock_newest(tables, gid, pid, IfLocked::Skip) {
+                // Do not move a lease to the table `delivery`, because its consumer could not acknowledge messages until
+                // this transaction commits.
+                let is_leased = |cursor: &Cursor| cursor.live_lease(now).is_some();
+                let cursor = match cursor::lock_unless(tables, gid, pid, IfLocked::Skip, is_leased) {
                     LockedCursor::Busy => return Ok(None),
                     LockedCursor::Held(cursor) => *cursor,
                     LockedCursor::Missing => {
@@ -162,26 +165,22 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // If the partition was switched from ordered to parallel during a lease, move that lease from the group's
-        // cursor to the table `delivery`.
-        if let Some(cursor) = ordered
-            && let Some(lease) = cursor.live_lease(now)
+        // If a message has failed while the partition was ordered, keep its retry pause and its count of failures.
+        if let Some(cursor) = ordered.filter(|cursor| cursor.retries > 0 || cursor.not_before.is_some())
+            && segment::tail(tables, pid, Visibility::CommittedNow).offset > cursor.committed
         {
-            let mut ended = cursor.clone();
-            ended.lease = None;
-            cursor::replace(tables, &ended);
-            after.take_upto(lease.batch_end);
+            let (offset, due_at) = (cursor.committed + 1, cursor.busy_until(now).unwrap_or(now));
+            after.take_upto(offset);
             delivery::insert(
                 tables,
                 &Delivery {
-                    lease: Some(lease.id),
-                    attempts: cursor.deliveries.attempts(),
+                    attempts: cursor.deliveries.attempts_of(offset),
                     failures: cursor.retries,
                     failing_since: cursor.failing_since,
-                    ..Delivery::new(gid, pid, lease.expires_at, cursor.committed + 1, lease.batch_end)
+                    ..Delivery::new(gid, pid, due_at, offset, offset)
                 },
             );
-            hint_at_end(claiming, lease.expires_at);
+            hint_at_end(claiming, due_at);
         }
         Ok(Some(ParallelPop {
             claiming,
