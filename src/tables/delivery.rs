@@ -123,6 +123,20 @@ pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
     all(tables, 1, &[eq(1, Value::Uuid(lease))])
 }
 
+/// Returns whether a pop, committed or not, has leased one of these messages again since their lease has expired.
+pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
+    // Lease ids begin with the time of their pop, so the scan can skip all leases that began before the expiry.
+    let from = lease_id(clock::to_unix(expired.due_at), 0, 0);
+    let table = tables.delivery().borrow();
+    let mut scan =
+        table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], Visibility::IncludingUncommitted);
+    std::iter::from_fn(|| read(&mut scan)).any(|other| {
+        (other.gid, other.pid) == (expired.gid, expired.pid)
+            && other.lease != expired.lease
+            && (expired.first..=expired.last).contains(&other.first)
+    })
+}
+
 /// Returns a consumer group's deliveries in one partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])

@@ -244,16 +244,12 @@ impl History {
         let Some(Popped { lease, .. }) = self.pick_recently_popped() else { return };
         let is_in_lease = |state: &State| matches!(state, State::Leased { lease: current, .. } if *current == lease);
         let messages = self.count(is_in_lease);
-        // `renew_leases` also returns, without extending it, an expired lease on a message that an open transaction has
-        // popped again.
-        let filter = if self.open.is_empty() { "" } else { "WHERE expires_at > now()" };
         let (sql, expected, after) = match self.random.below(3) {
             0 => (format!("queen.ack_lease('{lease}')"), messages, State::Settled),
             1 => (format!("least(queen.release('{lease}'), 1)"), messages.min(1), State::Available),
             _ => (
                 format!(
-                    "coalesce(sum(last_offset - first_offset + 1), 0) \
-                     FROM queen.renew_leases('{{{lease}}}', 5400) {filter}"
+                    "coalesce(sum(last_offset - first_offset + 1), 0) FROM queen.renew_leases('{{{lease}}}', 5400)"
                 ),
                 messages,
                 State::Leased { lease: lease.clone(), hours: 2 },

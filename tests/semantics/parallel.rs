@@ -436,17 +436,32 @@ async fn seek_and_drops_need_no_entry_in_the_lock_table_for_each_partition() {
 }
 
 #[tokio::test]
-async fn an_expired_lease_is_not_extended_while_an_open_transaction_has_its_message() {
+async fn an_expired_lease_is_lost_as_soon_as_an_open_transaction_pops_its_message() {
     let db = with_messages("a").await;
     let lease = db.rows("SELECT lease_id FROM queen.pop('q')").await;
     db.expire_leases().await;
     let other = db.session().await;
     other.run("BEGIN").await;
     assert_eq!(other.rows("SELECT transaction_id FROM queen.pop('q', partition => 'Default')").await, "a");
-    let renew =
-        format!("SELECT count(*), count(*) FILTER (WHERE expires_at > now()) FROM queen.renew_leases('{{{lease}}}')");
-    assert_eq!(db.rows(&renew).await, "1|0");
+    let renew = format!("SELECT count(*) FROM queen.renew_leases('{{{lease}}}')");
+    assert_eq!(db.rows(&renew).await, "0");
+    assert_eq!(db.rows(&format!("SELECT queen.renew_lease('{lease}') IS NULL")).await, "t");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{lease}')")).await, "0");
     other.run("COMMIT").await;
-    assert_eq!(db.rows(&renew).await, "0|0");
+    assert_eq!(db.rows(&renew).await, "0");
+}
+
+#[tokio::test]
+async fn an_expired_lease_is_kept_while_an_open_transaction_has_acknowledged_its_message() {
+    let db = with_messages("a b").await;
+    let batch = db.pop(POP).await;
+    let (consumer, other) = (db.session().await, db.session().await);
+    // The lease is valid for the acknowledgment, and has expired for all other sessions.
+    db.run("UPDATE queen.delivery SET due_at = now()").await;
+    consumer.run("BEGIN; UPDATE queen.delivery SET due_at = now() + interval '1 hour'").await;
+    assert_eq!(consumer.ack(&batch, "a", "completed").await, "ok released");
+    other.run("BEGIN").await;
+    assert_eq!(other.pop(POP).await.ids, "b");
+    let renew = format!("SELECT first_offset, expires_at <= now() FROM queen.renew_leases('{{{}}}')", batch.lease);
+    assert_eq!(db.rows(&renew).await, "0|t");
 }

@@ -240,7 +240,8 @@ impl Consumer<'_> {
 
 /// Locks a lease's rows in the table `delivery`, calls `change` with each of them, and returns them. Skips `delivery`
 /// rows that belong to another tenant or whose lease has expired. With [`IfLocked::Skip`], a row that another
-/// transaction has locked is returned without being passed to the callback `change`.
+/// transaction has locked is returned without being passed to the callback `change`, unless that transaction has popped
+/// the row's messages again.
 fn change_lease(
     tables: &Tables,
     tenant: u128,
@@ -266,6 +267,7 @@ fn change_lease(
                     let consumer = Consumer { tables, queue: &queue, partition: &partition, group: &group };
                     change(&mut delivery, &consumer)?;
                 }
+                Lock::Busy if !is_leased && delivery::is_leased_again(tables, &delivery) => continue,
                 Lock::Busy => {}
                 Lock::Gone => {
                     // Another transaction has replaced or deleted this `delivery` row, so start again with the lease's
