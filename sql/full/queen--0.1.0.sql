@@ -1105,9 +1105,11 @@ END $$;
 --                   consumer has received the message since.
 --   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
+--   delay           With the status failed or retry, the time until the message is delivered again, as in queen.nack.
 -- Result: One row. success tells whether the acknowledgment was accepted. If it was refused, error contains the reason,
 --         but the call raises no SQL error.
--- Errors: QN001 (invalid name); 22023 (unknown status); QN011 (damaged segment); QN012 (unknown segment format).
+-- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); QN011 (damaged segment); QN012 (unknown
+--         segment format).
 -- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
 --         queen.dead_letter_record (written).
 -- Locks: The group's cursor in the partition, until the transaction ends.
@@ -1118,18 +1120,19 @@ CREATE FUNCTION queen.ack(
     consumer_group text DEFAULT NULL,
     lease_id uuid DEFAULT NULL,
     error text DEFAULT NULL,
-    reason text DEFAULT NULL
+    reason text DEFAULT NULL,
+    delay interval DEFAULT NULL
 )
     RETURNS queen.ack_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_ack';
 
-COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text) IS
+COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
 'Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
 In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
 Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
-REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
 
 -- functions/ack_batch.sql
 
@@ -6354,7 +6357,7 @@ $rights$;
 
 GRANT USAGE ON SCHEMA queen
    TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;

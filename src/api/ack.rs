@@ -39,6 +39,15 @@ fn parse_status(status: Option<&str>) -> Result<Status> {
     Status::parse(status).ok_or_else(|| unknown_status(status.unwrap_or_default()))
 }
 
+/// Returns the time until a message is delivered again, in microseconds.
+fn parse_delay(delay: Option<Interval>) -> Result<Option<i64>> {
+    let now = clock::now();
+    match delay.map(|delay| now.saturating_sub(delay.before(now))) {
+        Some(..0) => Err(error(ErrorKind::InvalidArgument, "delay must not be negative")),
+        delay => Ok(delay),
+    }
+}
+
 /// Returns an error if an acknowledgment has an unknown status. The SQL functions for the sidecar do not validate
 /// statuses, because the HTTP API treats an unknown status as `failed`.
 pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
@@ -57,12 +66,14 @@ arguments! {
         lease_id: Option<u128>,
         error: Option<&'a str>,
         reason: Option<&'a str>,
+        delay: Option<Interval>,
     }
 }
 
 pub fn ack(call: &Call, args: AckArguments<'_>) -> Result<Datum> {
     let AckArguments { partition_id, transaction_id, lease_id, error, reason, .. } = args;
-    let ack = Ack { transaction_id, status: parse_status(args.status)?, error, reason, delay: None };
+    let ack =
+        Ack { transaction_id, status: parse_status(args.status)?, error, reason, delay: parse_delay(args.delay)? };
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
     let result = match args.consumer_group {
         None => lease::settle_by_lease(&tables, tenant, partition_id, lease_id, ack)?,
@@ -87,11 +98,7 @@ arguments! {
 
 pub fn nack(call: &Call, args: NackArguments<'_>) -> Result<Datum> {
     let NackArguments { lease_id, transaction_id, error, status, reason, delay } = args;
-    let now = clock::now();
-    let delay = delay.map(|delay| now.saturating_sub(delay.before(now)));
-    if delay.is_some_and(|delay| delay < 0) {
-        return Err(crate::error::error(ErrorKind::InvalidArgument, "delay must not be negative"));
-    }
+    let delay = parse_delay(delay)?;
     let ack = Ack { transaction_id, status: parse_status(status.or(Some("failed")))?, error, reason, delay };
     let result = lease::settle_in_lease(&Tables::default(), settings::tenant()?, lease_id, ack)?;
     Ok(call.row(&columns(0, transaction_id, &result)))

@@ -465,3 +465,23 @@ async fn an_expired_lease_is_kept_while_an_open_transaction_has_acknowledged_its
     let renew = format!("SELECT first_offset, expires_at <= now() FROM queen.renew_leases('{{{}}}')", batch.lease);
     assert_eq!(db.rows(&renew).await, "0|t");
 }
+
+#[tokio::test]
+async fn ack_delays_a_message_as_nack_does() {
+    for parallel in ["none", "default"] {
+        let db = Db::new().await;
+        db.configure("q", &format!(r#"{{"parallel": "{parallel}", "retryLimit": 0}}"#)).await;
+        db.push("q", "a").await;
+        let lease = db.pop(POP).await.lease;
+        let ack = |delay: &str| {
+            format!(
+                "SELECT success, dlq FROM queen.partitions p,
+                        queen.ack(p.partition_id, 'a', 'failed', lease_id => '{lease}', delay => '{delay}')"
+            )
+        };
+        assert_eq!(db.sqlstate(&ack("-1 s")).await, "22023");
+        assert_eq!(db.rows(&ack("1 hour")).await, "t|f", "{parallel}");
+        assert_eq!(db.pop(POP).await.ids, "", "{parallel}: too early");
+        assert_eq!(depth(&db).await, "1|0|0", "{parallel}");
+    }
+}
