@@ -286,7 +286,9 @@ impl Cluster {
     pub fn kill(&self) {
         let file = fs::read_to_string(self.data().join("postmaster.pid")).expect("a pid file");
         let processes = self.processes();
-        processes.iter().for_each(|pid| signal(*pid, libc::SIGKILL));
+        // Kill the postmaster last, because backends that notice its death stop waiting for the standby, and their
+        // commits become visible.
+        processes.iter().rev().for_each(|pid| signal(*pid, libc::SIGKILL));
         wait_for_end(&processes);
         // If the cluster does not start again, PostgreSQL does not remove its shared memory.
         let shared_memory = file.lines().nth(6).and_then(|line| line.split_whitespace().nth(1)).expect("a segment");

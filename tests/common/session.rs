@@ -168,6 +168,15 @@ impl Session {
         self.wait_for(&format!("SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = {pid}")).await;
     }
 
+    /// Turns `statement_timeout` off. Tries again if a short timeout cancels this statement, or even the next one.
+    pub async fn reset_statement_timeout(&self) {
+        for statement in ["SET statement_timeout = 0", "SELECT"] {
+            while let Err(error) = self.try_rows(statement).await {
+                assert_eq!(sqlstate(&error), "57014", "{}", describe(&error));
+            }
+        }
+    }
+
     /// Repeats a query until it returns true. Panics after [`WAIT_TIMEOUT`].
     pub async fn wait_for(&self, condition: &str) {
         let begun = Instant::now();

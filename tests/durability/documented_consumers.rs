@@ -7,6 +7,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -271,7 +272,9 @@ fn python_with_psycopg() -> Option<PathBuf> {
 
 /// Returns a command that runs this Python program with `DATABASE_URL`. Returns `None` if psycopg cannot be installed.
 fn python(program: &str, db: &str) -> Option<Command> {
-    let Some(python) = python_with_psycopg() else {
+    // Tests run at the same time, and only one of them may create the virtual environment.
+    static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let Some(python) = PYTHON.get_or_init(python_with_psycopg) else {
         // Write to stderr directly, because the test harness hides the output of `eprintln!`.
         _ = std::io::stderr()
             .write_all(b"NOT RUN: the consumers in Python. psycopg cannot be installed without network.\n");

@@ -12,8 +12,7 @@ fn environment_number(variable: &str, default: i64) -> i64 {
 }
 
 /// Calls `queen.run_replays` until the plan ends or PostgreSQL crashes.
-async fn run_replays(cluster: Arc<Cluster>, db: String) {
-    let session = Session::open(&cluster, &db).await;
+async fn run_replays(session: Session) {
     while let Ok(rows) = session.try_rows("CALL queen.run_replays(1000)").await {
         if rows[0][0].as_deref().unwrap_or_default().contains("\"running\": false") {
             return;
@@ -96,7 +95,8 @@ async fn plan_survives_crashes_and_moves_each_message_once() {
     let db = cluster.fresh_database().await;
     start_plan(&Session::open(&cluster, &db).await, records, rate).await;
     for round in 0..4 {
-        let runners = [0, 1].map(|_| tokio::spawn(run_replays(cluster.clone(), db.clone())));
+        let sessions = [Session::open(&cluster, &db).await, Session::open(&cluster, &db).await];
+        let runners = sessions.map(|session| tokio::spawn(run_replays(session)));
         tokio::time::sleep(Duration::from_millis(300 + 70 * round)).await;
         crash(&cluster).await;
         for runner in runners {
@@ -111,7 +111,7 @@ async fn plan_survives_crashes_and_moves_each_message_once() {
             .await;
         assert_eq!(sums[0], [Some("t".to_owned()), Some("t".to_owned())], "round {round}");
     }
-    run_replays(cluster.clone(), db.clone()).await;
+    run_replays(Session::open(&cluster, &db).await).await;
     let session = Session::open(&cluster, &db).await;
     check(&session, records).await;
     check_peak_rate(&session, rate).await;
@@ -125,7 +125,7 @@ async fn replays_keep_their_rate_within_five_percent() {
     let db = cluster.fresh_database().await;
     let session = Session::open(&cluster, &db).await;
     start_plan(&session, records, rate).await;
-    run_replays(cluster.clone(), db.clone()).await;
+    run_replays(Session::open(&cluster, &db).await).await;
     check(&session, records).await;
     check_peak_rate(&session, rate).await;
     // The rate from the first message to the last, in thousandths of the configured one. On a busy machine, the runner

@@ -74,9 +74,11 @@ async fn switchover_fails_only_the_pushes_under_way() {
     let waiting =
         tokio::spawn(async move { waiting.pop("later", "wait=true&timeout=120000&subscriptionMode=all").await });
     let (next, failures) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (stopped, has_stopped) = tokio::sync::watch::channel(false);
     let producers: Vec<_> = (0..PRODUCERS)
         .map(|_| {
             let (http, next, failures) = (http.clone(), next.clone(), failures.clone());
+            let mut has_stopped = has_stopped.clone();
             tokio::spawn(async move {
                 loop {
                     let n = next.fetch_add(1, SeqCst);
@@ -87,6 +89,8 @@ async fn switchover_fails_only_the_pushes_under_way() {
                     let body = json!({ "items": [item] });
                     while http.post("/api/v1/push", &body).await.status != 201 {
                         failures.fetch_add(1, SeqCst);
+                        // While the primary shuts down, a retry could get another connection that is about to close.
+                        has_stopped.wait_for(|stopped| *stopped).await.expect("the test runs");
                     }
                 }
             })
@@ -97,6 +101,9 @@ async fn switchover_fails_only_the_pushes_under_way() {
     }
     tokio::task::block_in_place(|| {
         primary.stop_fast();
+        stopped.send_replace(true);
+        // Leave time for retries while there is no primary.
+        std::thread::sleep(std::time::Duration::from_millis(500));
         standby.promote();
     });
     for producer in producers {

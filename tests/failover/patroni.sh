@@ -125,6 +125,8 @@ on client 'for ((n = 1; ; n++)); do
     item="{\"queue\": \"q\", \"payload\": $n, \"transactionId\": \"$n\"}"
     until curl -sf -o /dev/null -d "{\"items\": [$item]}" localhost:6632/api/v1/push; do
         echo "$(date +%s.%N) failed" >>/run/pushes
+        # While the primary shuts down, an immediate retry could get another connection that is about to close.
+        sleep 0.3
     done
     echo "$(date +%s.%N) $n" >>/run/pushes
 done' &

@@ -2,6 +2,7 @@
 
 use crate::{payloads_of, raw, sidecar, sidecar_with};
 use queen_tests::Cluster;
+use queen_tests::session::WAIT_TIMEOUT;
 use queen_tests::sidecar::{Response, Sidecar, json};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -27,6 +28,15 @@ fn start_polls(http: &Sidecar, queues: impl Iterator<Item = String>, ms: u64) ->
     polls
 }
 
+/// Waits until the sidecar has this many waiting pops.
+async fn wait_until_waiting(http: &Sidecar, pops: usize) {
+    let began = Instant::now();
+    while http.get("/metrics").await.expect(200)["waitingPops"] != pops {
+        assert!(began.elapsed() < WAIT_TIMEOUT, "{pops} pops do not wait");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 #[tokio::test]
 async fn sigterm_ends_waiting_pops_and_finishes_requests_in_progress() {
     let mut http = sidecar().await;
@@ -37,7 +47,12 @@ async fn sigterm_ends_waiting_pops_and_finishes_requests_in_progress() {
     let held = r#"BEGIN; SELECT queen.push_batch('[{"queue": "q", "payload": 0}]')"#;
     sql.batch_execute(held).await.expect("a push");
     let mut push = raw::send(&http, &raw::post("/api/v1/push", r#"{"items":[{"queue":"q","payload":1}]}"#));
-    tokio::time::sleep(REACTION_TIME).await;
+    wait_until_waiting(&http, 50).await;
+    let blocked = "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+    while sql.query(blocked, &[]).await.expect("the locks").is_empty() {
+        assert!(began.elapsed() < WAIT_TIMEOUT, "the push does not wait");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 
     http.signal(SIGTERM);
     while let Some(response) = polls.join_next().await {
@@ -93,7 +108,7 @@ async fn waiting_pops_survive_a_restart_of_the_database() {
     let http = Sidecar::start(cluster, &database);
     http.push("warm", &[json!(1)]).await;
     let mut polls = start_polls(&http, (0..20).map(|n| format!("q{n}")), 60_000);
-    tokio::time::sleep(REACTION_TIME).await;
+    wait_until_waiting(&http, 20).await;
     let began = Instant::now();
     tokio::task::spawn_blocking(|| cluster.restart()).await.expect("a restart");
     assert!(polls.try_join_next().is_none(), "all pops still wait");

@@ -248,7 +248,8 @@ async fn three_workers_enqueue_one_cron_job_each_minute() {
     let start = || {
         let worker =
             Worker::new().state(log.clone()).handle(log_job).cron("each minute", "* * * * *", || Task { n: 1 });
-        Running::start(worker, db.pool.clone())
+        // The killed worker may have popped the job, so its lease must end before this test stops waiting.
+        Running::start(worker.lease(Duration::from_secs(15)), db.pool.clone())
     };
     let mut workers = vec![start(), start(), start()];
     wait_for("two timers", async || db.session.number("SELECT count(*) FROM queen.timers").await == 2).await;

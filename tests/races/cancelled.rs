@@ -38,12 +38,7 @@ async fn pop_cancelled_while_it_searches_for_hints_ends_no_session() {
                 cancelled += 1;
             }
         }
-        // The timeout can also cancel the statement that removes the timeout, and even the next one.
-        for statement in ["SET statement_timeout = 0", "SELECT 'here'"] {
-            while let Err(error) = session.try_rows(statement).await {
-                assert_eq!(sqlstate(&error), "57014", "try {n}: {error:?}");
-            }
-        }
+        session.reset_statement_timeout().await;
     }
     assert!(cancelled > 0, "no call was cancelled");
     assert_eq!(s[0].one("SELECT 'here'").await, "here");
@@ -58,16 +53,18 @@ async fn cancelled_transaction_call_leaves_the_session_usable() {
     let call = r#"SELECT queen.transaction('[{"type":"push","queue":"q","payload":2}]')"#;
     caller.run("SET statement_timeout = 200").await;
     let error = caller.try_rows(call).await.unwrap_err();
+    caller.reset_statement_timeout().await;
     assert_eq!(sqlstate(&error), "57014", "{}", describe(&error));
     assert_eq!(caller.one("SELECT 'alive'").await, "alive");
     // An exception block that catches the cancellation is rolled back, and the session continues.
-    caller.run("CREATE TABLE note (n int)").await;
+    caller.run("CREATE TABLE note (n int); SET statement_timeout = 2000").await;
     caller
         .run(&format!(
             "DO $$ BEGIN INSERT INTO note VALUES (1); PERFORM ({}); EXCEPTION WHEN query_canceled THEN NULL; END $$",
             call
         ))
         .await;
+    caller.reset_statement_timeout().await;
     assert_eq!(caller.number("SELECT count(*) FROM note").await, 0);
     assert_eq!(
         caller

@@ -74,14 +74,15 @@ async fn calls_can_be_cancelled() {
     let setup = Setup::start(2);
     let router = setup.session().await;
     let shard = setup.shard(1).await;
+    let queue = queue_of(&router, 0, "q").await;
     shard.run("BEGIN; LOCK TABLE queen.queue").await;
     router.run("SET statement_timeout = 500").await;
     // The cancelled call does not report that the shard has failed.
     assert_eq!(error_of(&router, "SELECT * FROM queen.shards").await.0, "57014");
-    let queue = queue_of(&router, 0, "q").await;
     let wait = format!("CALL queen.wait('{queue}', 'g', 600000)");
     let waited = tokio::time::timeout(WAIT_TIMEOUT, error_of(&router, &wait)).await;
     assert_eq!(waited.expect("the call ends").0, "57014");
+    router.reset_statement_timeout().await;
     assert_eq!(router.one(&format!("CALL queen.wait('{queue}', 'g', 0)")).await, "f");
 }
 

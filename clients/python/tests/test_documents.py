@@ -34,7 +34,9 @@ def test_example_programs_run(page: str, output: list[str]) -> None:
     arguments = [sys.executable, "-c", program]
     with subprocess.Popen(arguments, env=environment, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
-        assert sorted(process.stdout.readline().strip() for _ in output) == output
+        # Jobs run in threads, and `print` writes a text and its newline separately.
+        printed = "".join(process.stdout.readline() for _ in output).replace("\n", "")
+        assert printed in ("".join(output), "".join(reversed(output)))
         process.terminate()
     assert process.returncode == 0
 
