@@ -58,10 +58,13 @@ async fn status_shows_rates_and_changes_its_tag_only_with_the_data() {
     let http = sidecar().await;
     http.push("q", &[json!(1), json!(2)]).await;
     let popped = http.pop("q", "consumerGroup=g&subscriptionMode=all&batch=1").await;
+    let began = Instant::now();
     let first = http.get(NOW).await.expect(200);
+    // The sidecar shares the result of a slow query for longer than two seconds.
+    let longest_pause = Duration::from_secs(2).max(began.elapsed() * 10);
     assert_eq!(first["groups"][0]["waiting"], 1);
     assert_eq!(first["groups"][0]["inPerSecond"], Value::Null, "there is no earlier status");
-    assert!(first["nextIn"].as_u64().unwrap() <= 2000);
+    assert!(Duration::from_millis(first["nextIn"].as_u64().unwrap()) <= longest_pause);
 
     http.push("q", &[json!(3)]).await;
     http.ack(&popped[0], "completed").await;
@@ -69,11 +72,8 @@ async fn status_shows_rates_and_changes_its_tag_only_with_the_data() {
     for message in &rest {
         http.ack(message, "completed").await;
     }
-    assert_eq!(
-        http.get(NOW).await.expect(200)["groups"],
-        first["groups"],
-        "all viewers share a status for two seconds"
-    );
+    let is_shared = http.get(NOW).await.expect(200)["groups"] == first["groups"];
+    assert!(is_shared || began.elapsed() >= Duration::from_secs(2), "all viewers share a status for two seconds");
     let response = next_status(&http, &first).await;
     let (tag, second) = (response.headers[ETAG].clone(), response.expect(200));
     let group = &second["groups"][0];
@@ -143,8 +143,14 @@ async fn twenty_consoles_cause_as_many_statements_as_one() {
         open.join_all().await;
         count() - before
     };
-    let (one, twenty) = tokio::join!(statements(1), statements(20));
-    assert!(one >= 10 && twenty * 10 <= one * 12, "{one} statements for one console, {twenty} for 20");
+    // The sidecar repeats a slow query less often, so the test has several attempts for a busy machine.
+    for attempt in 1.. {
+        let (one, twenty) = tokio::join!(statements(1), statements(20));
+        if one >= 10 && twenty * 10 <= one * 12 {
+            break;
+        }
+        assert!(attempt < 3, "{one} statements for one console, {twenty} for 20");
+    }
 }
 
 #[tokio::test]

@@ -204,11 +204,11 @@ async fn release_of_a_lease_wakes_a_waiting_pop() {
 #[tokio::test]
 async fn expiry_of_a_lease_wakes_a_waiting_pop() {
     let http = shared_sidecar();
-    let (q, _) = push_and_pop(http, "leaseSeconds=1").await;
+    let (q, _) = push_and_pop(http, "leaseSeconds=3").await;
     let of_partition =
         Poll::start_at(http, format!("/api/v1/pop/queue/{q}/partition/Default?wait=true&timeout=20000")).await;
     assert_eq!(payloads_of(&of_partition.messages().await), [1]);
-    let (q, _) = push_and_pop(http, "leaseSeconds=1").await;
+    let (q, _) = push_and_pop(http, "leaseSeconds=3").await;
     let poll = Poll::start(http, &q, "").await;
     assert_eq!(poll.messages().await[0]["deliveryAttempt"], 2);
 }

@@ -313,12 +313,12 @@ async fn stalled_clients_are_disconnected_and_waiting_pops_are_not() {
 
 #[tokio::test]
 async fn slow_clients_that_keep_sending_are_not_disconnected() {
-    let http = sidecar_with(&[("QUEEN_CLIENT_TIMEOUT_SECONDS", "1")]).await;
+    let http = sidecar_with(&[("QUEEN_CLIENT_TIMEOUT_SECONDS", "2")]).await;
     let body = r#"{"items":[{"queue":"q","payload":"slow"}]}"#;
     let mut stream =
         raw::send(&http, &raw::post("/api/v1/push", "").replace("length: 0", &format!("length: {}", body.len())));
-    for part in body.as_bytes().chunks(10) {
-        tokio::time::sleep(Duration::from_millis(400)).await;
+    for part in body.as_bytes().chunks(1) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
         stream.write_all(part).unwrap();
     }
     let response =

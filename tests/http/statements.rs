@@ -13,15 +13,15 @@ async fn lock_tables(http: &Sidecar) -> Client {
     sql
 }
 
-/// Sends this request, and disconnects after 3 seconds. Panics if a response arrives before.
+/// Sends this request, and disconnects after 5 seconds. Panics if a response arrives before.
 async fn give_up(http: &Sidecar, path: &str) {
-    let request = http.request(Method::GET, path).timeout(Duration::from_secs(3));
+    let request = http.request(Method::GET, path).timeout(Duration::from_secs(5));
     assert!(http.try_send(request).await.is_err(), "the client disconnects before it gets a response");
 }
 
-/// Checks after a second that half of the 6 connections wait for a lock, and that the others still push.
+/// Checks after 2 seconds that half of the 6 connections wait for a lock, and that the others still push.
 async fn push_with_the_other_connections(http: &Sidecar) {
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(count_waiting(http).await, 3, "half of the connections");
     for n in 0..10 {
         http.push("q", &[json!(n)]).await;

@@ -109,7 +109,7 @@ async fn a11_completing_the_last_message_completes_the_batch() {
 #[tokio::test]
 async fn a12_messages_not_completed_before_the_lease_expires_are_delivered_again() {
     let http = shared_sidecar();
-    let (q, popped) = push_and_pop_three(http, "leaseSeconds=1").await;
+    let (q, popped) = push_and_pop_three(http, "leaseSeconds=3").await;
     let acked = http.ack(&popped[0], "completed").await;
     // Queen MQ returns `leaseReleased: true` here. Queen returns false, because the lease is still active.
     assert_eq!((&acked["success"], &acked["leaseReleased"]), (&json!(true), &json!(false)));

@@ -56,11 +56,11 @@ async fn a_job_runs_once_even_if_it_takes_ten_leases() {
     let log = Log::default();
     let handler = |job: Task, State(log): State<Log>, context: Context| async move {
         log.add(&job, &context);
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
         Ok(())
     };
     enqueue_many(&db, 1..=1).await;
-    let worker = || Worker::new().state(log.clone()).lease(Duration::from_secs(1)).handle(handler);
+    let worker = || Worker::new().state(log.clone()).lease(Duration::from_secs(3)).handle(handler);
     let workers = [Running::start(worker(), db.pool.clone()), Running::start(worker(), db.pool.clone())];
     let unsettled = "SELECT pending + processing FROM queen.queues WHERE queue = 'tasks'";
     wait_for("the job", async || log.len() > 0 && db.session.number(unsettled).await == 0).await;
@@ -212,11 +212,11 @@ async fn scheduled_jobs_can_be_replaced() {
     let db = Database::new().await;
     let log = Log::default();
     let worker = Running::start(Worker::new().state(log.clone()).handle(log_job), db.pool.clone());
-    let soon = || Options::default().after(Duration::from_millis(500)).unique("reminder");
+    let soon = || Options::default().after(Duration::from_secs(3)).unique("reminder");
     for n in 1..=3 {
         enqueue_with(&db.pool, &Task { n }, soon()).await.unwrap();
     }
-    let at = Options::default().at(SystemTime::now() + Duration::from_millis(500));
+    let at = Options::default().at(SystemTime::now() + Duration::from_secs(3));
     enqueue_with(&db.pool, &Task { n: 4 }, at.transaction_id("once")).await.unwrap();
     assert_eq!(log.len(), 0);
     wait_for("two jobs", async || log.len() == 2).await;

@@ -79,7 +79,7 @@ async fn wait_any_notices_new_queues() {
 async fn uncommitted_and_rolled_back_pushes_wake_no_waiter() {
     let s = sessions(3).await;
     s[1].run("BEGIN; SELECT queen.push('q', '{}')").await;
-    let waiter = s[2].start(&call(Duration::from_millis(700)));
+    let waiter = s[2].start(&call(Duration::from_secs(3)));
     wait_until_asleep(&s[0], s[2].pid).await;
     s[1].run("ROLLBACK").await;
     assert_eq!(waiter.result().await, vec![vec![Some("f".to_owned())]]);

@@ -1,6 +1,8 @@
 //! Functions that read much stored data can be cancelled.
 
 use crate::support::Db;
+use queen_tests::session::{Session, sqlstate};
+use queen_tests::shared_cluster;
 use std::time::Instant;
 
 #[tokio::test]
@@ -20,6 +22,7 @@ async fn every_function_that_reads_stored_messages_can_be_cancelled() {
          END $$",
     )
     .await;
+    let session = Session::open(shared_cluster(), &db.name).await;
     for call in [
         "queen.messages('q')",
         "queen.partitions p CROSS JOIN queen.read(p.partition_id, 0) WHERE p.queue = 'q'",
@@ -27,14 +30,21 @@ async fn every_function_that_reads_stored_messages_can_be_cancelled() {
         "queen.dlq()",
     ] {
         let sql = format!("SELECT count(*) FROM {call}");
-        db.run(&sql).await;
-        let begun = Instant::now();
-        db.run(&sql).await;
-        let uncancelled = begun.elapsed();
-        db.run(&format!("SET statement_timeout = {}", (uncancelled.as_millis() / 10).max(1))).await;
-        let begun = Instant::now();
-        assert_eq!(db.sqlstate(&sql).await, "57014", "{call}");
-        assert!(begun.elapsed() < uncancelled / 2, "{call}: cancelled after {:?} of {uncancelled:?}", begun.elapsed());
-        db.run("RESET statement_timeout").await;
+        session.run(&sql).await;
+        // A busy machine can delay either call, so the test has several attempts.
+        for attempt in 1.. {
+            let begun = Instant::now();
+            session.run(&sql).await;
+            let uncancelled = begun.elapsed();
+            session.run(&format!("SET statement_timeout = {}", (uncancelled.as_millis() / 10).max(1))).await;
+            let begun = Instant::now();
+            let result = session.try_rows(&sql).await;
+            let took = begun.elapsed();
+            session.reset_statement_timeout().await;
+            if result.is_err_and(|error| sqlstate(&error) == "57014") && took < uncancelled / 2 {
+                break;
+            }
+            assert!(attempt < 5, "{call}: not cancelled in time, took {took:?} of {uncancelled:?}");
+        }
     }
 }

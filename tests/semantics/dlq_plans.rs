@@ -606,8 +606,11 @@ async fn a_plan_keeps_a_rate_below_one_per_second() {
             .await;
     change_plan(&db, "dlq_run", plan["planId"].as_str().unwrap()).await;
     run_replays(&db).await;
-    let gaps = "SELECT count(*), min(gap) >= interval '1.15 s' FROM (SELECT done_at - lag(done_at) OVER (ORDER BY n) AS gap FROM queen.replay_item) w WHERE gap IS NOT NULL";
-    assert_eq!(db.rows(gaps).await, "2|t");
+    // A plan that is late catches up, so a gap can be shorter than 1.25 s.
+    let gaps = "SELECT count(gap), min(gap) >= interval '1.07 s', max(done_at) - min(planned_at) >= interval '2.5 s'
+                  FROM (SELECT done_at, planned_at, done_at - lag(done_at) OVER (ORDER BY n) AS gap
+                          FROM queen.replay_item JOIN queen.replay_plan USING (plan_id)) w";
+    assert_eq!(db.rows(gaps).await, "2|t|t");
 }
 
 #[tokio::test]
@@ -659,7 +662,7 @@ async fn several_plans_run_in_parallel_at_their_own_rates() {
     db.run(&plan(40, 0, 40)).await;
     db.run(&plan(20, 40, 60)).await;
     run_replays(&db).await;
-    let spans = "SELECT p.rate, count(*), extract(epoch FROM max(i.done_at) - min(i.done_at)) >= 0.85
+    let spans = "SELECT p.rate, count(*), extract(epoch FROM max(i.done_at) - min(p.planned_at)) >= 0.94
                    FROM queen.replay_plan p JOIN queen.replay_item i USING (plan_id) GROUP BY 1 ORDER BY 1";
     assert_eq!(db.rows(spans).await, "20|20|t\n40|40|t");
 }

@@ -105,7 +105,7 @@ async fn renew_lease_returns_the_earliest_end_of_all_partitions() {
 async fn renew_lease_accepts_one_second_to_seven_days_with_a_default_of_one_minute() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let batch = db.pop("'q', lease_seconds => 1").await;
+    let batch = db.pop("'q', lease_seconds => 30").await;
     let default = db
         .rows(&format!("SELECT renewed BETWEEN now() + interval '60 s' AND clock_timestamp() + interval '60 s' FROM queen.renew_lease('{}') renewed", batch.lease))
         .await;
@@ -121,10 +121,10 @@ async fn renew_lease_accepts_one_second_to_seven_days_with_a_default_of_one_minu
 async fn messages_are_redelivered_when_their_renewed_lease_ends() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let batch = db.pop("'q', lease_seconds => 1").await;
-    db.run(&format!("SELECT queen.renew_lease('{}', 2); SELECT pg_sleep(1.05)", batch.lease)).await;
+    let batch = db.pop("'q', lease_seconds => 2").await;
+    db.run(&format!("SELECT queen.renew_lease('{}', 4); SELECT pg_sleep(2.05)", batch.lease)).await;
     assert_eq!(db.pop("'q'").await.ids, "");
-    db.run("SELECT pg_sleep(1.05)").await;
+    db.run("SELECT pg_sleep(2.05)").await;
     assert_eq!(db.pop("'q'").await.ids, "a");
 }
 

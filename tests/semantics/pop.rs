@@ -52,9 +52,9 @@ async fn leased_messages_are_skipped_until_their_lease_expires() {
 async fn a_lease_expires_without_a_background_worker() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let batch = db.pop("'q', lease_seconds => 1").await;
+    let batch = db.pop("'q', lease_seconds => 3").await;
     assert_eq!(db.pop("'q'").await.ids, "");
-    db.run("SELECT pg_sleep(1.1)").await;
+    db.run("SELECT pg_sleep(3.1)").await;
     let again = db.pop("'q'").await;
     assert_eq!(again.ids, "a");
     assert_ne!(again.lease, batch.lease);

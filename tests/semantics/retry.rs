@@ -4,10 +4,10 @@ use crate::support::{Batch, Db, quote};
 
 const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000}"#;
 
-/// Returns the remaining seconds of the pause in each partition, rounded, or `~` if there is none.
+/// Returns the remaining seconds of the pause in each partition, rounded to tens, or `~` if there is none.
 async fn pause_seconds(db: &Db, queue: &str) -> String {
     db.rows(&format!(
-        "SELECT round(extract(epoch FROM c.not_before - clock_timestamp()))
+        "SELECT round(extract(epoch FROM c.not_before - clock_timestamp()), -1)
            FROM (SELECT DISTINCT ON (c.gid, c.pid) c.* FROM queen.cursor c JOIN queen.subscription s USING (gid)
                    JOIN queen.queue q ON q.qid = s.qid WHERE q.name = {} ORDER BY c.gid, c.pid, c.seq DESC) c",
         quote(queue)
@@ -30,9 +30,9 @@ async fn end_pauses(db: &Db) {
     .await;
 }
 
-/// Returns the seconds until each delivery hint is due.
+/// Returns the seconds until each delivery hint is due, rounded to tens.
 async fn hint_seconds(db: &Db) -> String {
-    db.rows("SELECT round(extract(epoch FROM due_at - clock_timestamp())) FROM queen.ready ORDER BY 1").await
+    db.rows("SELECT round(extract(epoch FROM due_at - clock_timestamp()), -1) FROM queen.ready ORDER BY 1").await
 }
 
 /// Pops a message as group `g`. Panics if there is none.

@@ -5,7 +5,7 @@ use crate::support::Db;
 #[tokio::test]
 async fn every_pop_returns_delayed_messages_only_after_their_delay() {
     let db = Db::new().await;
-    db.configure("q", r#"{"delayedProcessing": 1}"#).await;
+    db.configure("q", r#"{"delayedProcessing": 3}"#).await;
     db.pop("'q', 'any'").await;
     db.push("q", "a").await;
     for arguments in [
@@ -15,7 +15,7 @@ async fn every_pop_returns_delayed_messages_only_after_their_delay() {
     ] {
         assert_eq!(db.pop(arguments).await.ids, "", "{arguments}");
     }
-    db.run("SELECT pg_sleep(1.05)").await;
+    db.run("SELECT pg_sleep(3.05)").await;
     for arguments in ["'q', 'any'", "'q', 'pinned', partition => 'Default'", "'q', 'fresh'"] {
         assert_eq!(db.pop(arguments).await.ids, "a", "{arguments}");
     }
@@ -60,14 +60,14 @@ async fn after_removing_a_delay_stored_messages_are_delivered_at_once() {
 #[tokio::test]
 async fn a_buffer_window_collects_messages_and_delivers_them_together() {
     let db = Db::new().await;
-    db.configure("q", r#"{"windowBuffer": 1}"#).await;
+    db.configure("q", r#"{"windowBuffer": 3}"#).await;
     db.pop("'q', 'any'").await;
     db.push("q", "a").await;
     db.push("q", "b").await;
     for arguments in ["'q', 'any', batch => 9", "'q', batch => 9, partition => 'Default'"] {
         assert_eq!(db.pop(arguments).await.ids, "", "{arguments}");
     }
-    db.run("SELECT pg_sleep(1.05)").await;
+    db.run("SELECT pg_sleep(3.05)").await;
     for arguments in ["'q', 'any', batch => 9", "'q', batch => 9, partition => 'Default'"] {
         assert_eq!(db.pop(arguments).await.ids, "a b", "{arguments}");
     }

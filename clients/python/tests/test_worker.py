@@ -162,7 +162,7 @@ async def test_a_cancelled_job_is_interrupted(database: psycopg.Connection, queu
             raise
 
     ids = [wait.enqueue(database, n) for n in range(2)]
-    async with running(Worker(wait, lease=1)):
+    async with running(Worker(wait, lease=3)):
         await wait_for(lambda: len(leases) == 2)
         assert leases[0] == leases[1]
         assert value(database, "SELECT queen.cancel(%s, %s)", queue, ids[0]) == "running"
@@ -178,10 +178,10 @@ async def test_a_job_runs_once_even_if_it_takes_three_leases(database: psycopg.C
     @job(queue)
     def sleep() -> None:
         runs.append(1)
-        time.sleep(3)
+        time.sleep(9)
 
     sleep.enqueue(database)
-    async with running(Worker(sleep, lease=1)), running(Worker(sleep, lease=1)):
+    async with running(Worker(sleep, lease=3)), running(Worker(sleep, lease=3)):
         await wait_until_settled(database, queue)
     assert len(runs) == 1
 
