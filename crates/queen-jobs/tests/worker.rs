@@ -40,6 +40,14 @@ async fn other(_: Other) -> Result<(), JobError> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_worker_checks_whether_to_stop_before_it_takes_its_first_job() {
+    let backend = MemoryBackend::new();
+    enqueue(&backend, &Greet { name: "Ada".into() }).await.unwrap();
+    Worker::new().handle(greet).run_until(backend.clone(), async {}).await.unwrap();
+    assert!(backend.acked("greetings").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_of_unknown_types_wait_for_a_new_worker() {
     let backend = MemoryBackend::new();
     enqueue(&backend, &Greet { name: "Ada".into() }).await.unwrap();

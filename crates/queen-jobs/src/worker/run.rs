@@ -11,6 +11,7 @@ use super::Worker;
 use super::attempt::Shared;
 use crate::backend::{Backend, Database, Delivered, Leased, MessageKey, Settling, Take};
 use crate::policy::Settlement;
+use futures_util::FutureExt;
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::pin::pin;
@@ -43,6 +44,11 @@ const SUSPECT_TIME: Duration = Duration::from_secs(5);
 type Ended = Vec<(MessageKey, Settlement)>;
 
 pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, stop: S) {
+    let mut stop = pin!(stop);
+    // Poll `stop` before the first job starts, because `ctrl_c()` installs its signal handler only when it is polled.
+    if stop.as_mut().now_or_never().is_some() {
+        return;
+    }
     let (stop_sender, is_stopping) = watch::channel(false);
     let (queues, grace, concurrency) = (worker.all_queues(), worker.grace, worker.concurrency);
     let broker = database.0.clone();
@@ -59,7 +65,6 @@ pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, stop:
     let mut ended = Ended::new();
     // A job that may kill this process, and the time until which it runs alone.
     let mut suspect: Option<(Uuid, Instant)> = None;
-    let mut stop = pin!(stop);
     // When the running jobs must end. `None` until the worker stops.
     let mut deadline: Option<Instant> = None;
     loop {
