@@ -396,10 +396,11 @@ fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     found
 }
 
-/// Deletes a cursor that the caller has locked.
+/// Deletes a cursor that the caller has locked. If the cursor is not stored yet, gives up the right to create it.
 pub fn remove(tables: &Tables, cursor: &Cursor) {
-    if let Some(tid) = cursor.tid {
-        tables.cursor().borrow().delete(tid);
+    match cursor.tid {
+        Some(tid) => tables.cursor().borrow().delete(tid),
+        None => cancel_creation(cursor.gid, cursor.pid),
     }
 }
 

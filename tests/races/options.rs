@@ -163,3 +163,25 @@ async fn lease_from_before_a_switch_to_parallel_is_usable_while_another_pop_is_u
         s[1].run("COMMIT").await;
     }
 }
+
+/// Regression: the pop used the group's cursor for ordered pops, and delivered a message that another consumer had.
+#[tokio::test(flavor = "multi_thread")]
+async fn pop_that_began_before_a_switch_to_parallel_gets_no_leased_message() {
+    for has_cursor in [false, true] {
+        let s = sessions(3).await;
+        s[0].pop("'q'").await;
+        if has_cursor {
+            s[0].append("q", "x", &["old"]).await;
+            s[0].pop("'q', auto_ack => true").await;
+        }
+        s[0].append("q", "x", &["a"]).await;
+        // The lock stops the pop after it has read the queue's options.
+        s[0].run("BEGIN; LOCK TABLE queen.cursor").await;
+        let (late, waits) = s[1].start_and_watch(&s[2], "SELECT 1 FROM queen.pop('q', partition => 'x')").await;
+        assert!(waits);
+        s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+        assert_eq!(s[0].pop("'q'").await.len(), 1);
+        s[0].run("COMMIT").await;
+        assert_eq!(late.result().await.len(), 0, "{has_cursor}");
+    }
+}

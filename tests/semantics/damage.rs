@@ -131,3 +131,27 @@ async fn verify_finds_a_hash_table_that_does_not_match_the_frames() {
     let problems = db.rows("SELECT base_offset, problem FROM queen.verify()").await;
     assert!(problems.starts_with("0|") && problems.contains("hash table"), "{problems}");
 }
+
+// Regression: each pop that failed at the damaged segment listed the rolled-back message for redelivery once more.
+#[tokio::test]
+async fn a_rolled_back_message_before_a_damaged_segment_is_delivered_once() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.pop("'q'").await;
+    for id in ["a", "b", "c"] {
+        db.push_to("q", "x", id).await;
+    }
+    damage(&db, "x", 2).await;
+    let other = db.session().await;
+    other.run("BEGIN").await;
+    assert_eq!(other.pop("'q'").await.ids, "a");
+    assert_eq!(db.pop("'q'").await.ids, "b");
+    other.run("ROLLBACK").await;
+    // A pop chooses at random whether it reads new messages first.
+    let mut delivered = String::new();
+    for _ in 0..50 {
+        delivered += &db.pop("'q'").await.ids;
+        skip_one_minute(&db).await;
+    }
+    assert_eq!(delivered, "a");
+}

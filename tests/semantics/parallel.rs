@@ -308,9 +308,8 @@ async fn an_expired_lease_does_not_keep_a_partition_from_becoming_parallel() {
     db.configure("q", PARALLEL).await;
     assert_eq!(db.pop(POP).await.ids, "");
     db.expire_leases().await;
-    for id in ["a", "b", "c"] {
-        assert_eq!(db.pop(POP).await.ids, id);
-    }
+    let pop = format!("SELECT transaction_id, delivery_attempt FROM queen.pop({POP}, batch => 3) ORDER BY 1");
+    assert_eq!(db.rows(&pop).await, "a|2\nb|2\nc|1");
     db.verify().await;
 }
 

@@ -15,7 +15,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery_hint::DueHint;
-use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::parallel_cursor::{self, is_parallel};
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::segment;
@@ -127,7 +127,7 @@ pub enum FoundBy<'a> {
 }
 
 /// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the table row with
-/// the first message to deliver is damaged. If this function returns an error, it has written nothing to the database.
+/// the first message to deliver is damaged. After an error, the caller may still commit, because no message was claimed.
 pub fn claim(
     tables: &Tables,
     queue: &Queue,
@@ -146,6 +146,11 @@ pub fn claim(
     let (mut cursor, missing) = match cursor::lock_unless(tables, group.gid, partition.pid, IfLocked::Skip, skips) {
         LockedCursor::Busy => return Ok(Claim::Busy),
         LockedCursor::Held(cursor) => (*cursor, false),
+        // The partition has become parallel since this pop has read the queue's options.
+        LockedCursor::Missing if parallel_cursor::newest(tables, group.gid, partition.pid).is_some() => {
+            cursor::cancel_creation(group.gid, partition.pid);
+            return Ok(Claim::Busy);
+        }
         LockedCursor::Missing => (Cursor::initial(group.gid, partition.pid, start_of(tables, group, partition)?), true),
     };
     let claiming = Claiming { tables, queue, partition, group, request, found_by };

@@ -51,12 +51,14 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     pop.request.messages = pop.request.messages.min(free);
     // Choose randomly whether new messages or redeliveries come first, so that neither kind starves the other.
     let is_new_first = pop.now & 1 == 0;
-    for is_new in [is_new_first, !is_new_first] {
-        if !pop.is_complete() {
-            if is_new { pop.deliver_new() } else { pop.deliver_again() }?;
-        }
-    }
-    Ok(pop.end())
+    let delivered = [is_new_first, !is_new_first].into_iter().try_for_each(|is_new| match is_new {
+        _ if pop.is_complete() => Ok(()),
+        true => pop.deliver_new(),
+        false => pop.deliver_again(),
+    });
+    // Store the group's position even if messages are damaged, because `begin` may have written `delivery` rows.
+    let claim = pop.end();
+    delivered.map(|()| claim)
 }
 
 /// When `queen.cancel` moves a group's cursor past unread messages, [`settle_unreceived`] lists them for later pops in
@@ -108,8 +110,8 @@ struct ParallelPop<'a> {
     request: ClaimRequest,
     /// The messages that the group's pops, including this one, have handed to consumers.
     after: Received,
-    /// Whether the group has no cursor in this partition yet.
-    is_new: bool,
+    /// If this is the group's first parallel pop from the partition, the group's locked cursor for ordered pops.
+    ordered: Option<Cursor>,
     /// The rows with earlier positions of the consumer group, which this pop deletes when it stores the new position.
     replaced: Vec<Tid>,
     batches: Vec<Batch>,
@@ -144,10 +146,7 @@ impl<'a> ParallelPop<'a> {
                 let cursor = match cursor::lock_unless(tables, gid, pid, IfLocked::Skip, is_leased) {
                     LockedCursor::Busy => return Ok(None),
                     LockedCursor::Held(cursor) => *cursor,
-                    LockedCursor::Missing => {
-                        cursor::cancel_creation(gid, pid);
-                        Cursor::initial(gid, pid, start_of(tables, group, partition)?)
-                    }
+                    LockedCursor::Missing => Cursor::initial(gid, pid, start_of(tables, group, partition)?),
                 };
                 (Received::starting_after(cursor.committed), Some(cursor))
             }
@@ -165,29 +164,15 @@ impl<'a> ParallelPop<'a> {
         for (first, last) in free {
             delivery::insert(tables, &Delivery::new(gid, pid, now, first, last));
         }
-        // If a message has failed while the partition was ordered, keep its retry pause and its count of failures.
-        if let Some(cursor) = ordered.filter(|cursor| cursor.retries > 0 || cursor.not_before.is_some())
-            && segment::tail(tables, pid, Visibility::CommittedNow).offset > cursor.committed
-        {
-            let (offset, due_at) = (cursor.committed + 1, cursor.busy_until(now).unwrap_or(now));
-            after.take_upto(offset);
-            delivery::insert(
-                tables,
-                &Delivery {
-                    attempts: cursor.deliveries.attempts_of(offset),
-                    failures: cursor.retries,
-                    failing_since: cursor.failing_since,
-                    ..Delivery::new(gid, pid, due_at, offset, offset)
-                },
-            );
-            hint_at_end(claiming, due_at);
+        if let Some(cursor) = &ordered {
+            take_over_unsettled(claiming, cursor, &mut after, now);
         }
         Ok(Some(ParallelPop {
             claiming,
             now,
             request: request.clone(),
             after,
-            is_new: newest_writer.is_none(),
+            ordered,
             replaced,
             batches: Vec::new(),
             filed: FiledCount::default(),
@@ -334,8 +319,12 @@ impl<'a> ParallelPop<'a> {
         let has_taken = self.after.taken.iter().any(|taken| taken.row == self.after.row);
         // Create the group's cursor even if the pop found nothing, because pushes might not announce new messages to a
         // group that has no cursor in the partition.
-        if has_taken || self.is_new {
+        if has_taken || self.ordered.is_some() {
             parallel_cursor::write(tables, group.gid, partition.pid, &self.after, &self.replaced);
+        }
+        // Delete the cursor for ordered pops, because a concurrent pop may still believe that the partition is ordered.
+        if let Some(cursor) = &self.ordered {
+            cursor::remove(tables, cursor);
         }
         // Write the group's cursor before checking for new messages, so that either this pop sees a concurrent push, or
         // the push sees that the group has caught up and writes a delivery hint (see `broker/delivery_hints.rs`).
@@ -352,6 +341,28 @@ impl<'a> ParallelPop<'a> {
             Some(time) => Claim::NotBefore(time),
             None => Claim::Empty(self.after.upto),
         }
+    }
+}
+
+/// Lists the messages that ordered pops have delivered, and that the group has not settled, in the table `delivery`. So
+/// they keep their counts of deliveries and failures, and their retry pause.
+fn take_over_unsettled(claiming: &Claiming<'_>, cursor: &Cursor, received: &mut Received, now: i64) {
+    let Cursor { gid, pid, committed, .. } = *cursor;
+    // Only the first message can have failed, so it gets a row of its own.
+    for last in std::iter::once(committed + 1).chain(cursor.deliveries.ends()) {
+        let (first, attempts) = (received.upto + 1, cursor.deliveries.attempts_of(last));
+        if last < first || attempts == 0 {
+            continue;
+        }
+        let mut delivery = Delivery { attempts, ..Delivery::new(gid, pid, now, first, last) };
+        if last == committed + 1 {
+            delivery.due_at = cursor.busy_until(now).unwrap_or(now);
+            delivery.failures = cursor.retries;
+            delivery.failing_since = cursor.failing_since;
+        }
+        received.take_upto(last);
+        delivery::insert(claiming.tables, &delivery);
+        hint_at_end(claiming, delivery.due_at);
     }
 }
 

@@ -67,6 +67,11 @@ impl DeliveryCounts {
         self.ranges.iter().find(|range| range.end >= offset).map_or(0, |range| range.count)
     }
 
+    /// Returns the last offset of each range of messages with the same count, in ascending order.
+    pub fn ends(&self) -> impl Iterator<Item = i64> {
+        self.ranges.iter().map(|range| range.end)
+    }
+
     /// Removes the counts of all offsets up to and including `committed`.
     pub fn advance(&mut self, committed: i64) {
         self.ranges.retain(|range| range.end > committed);
