@@ -300,9 +300,10 @@ impl Consumer<'_> {
         delivery_hints::replace_cursor(self.tables, &before, &cursor, self.group);
         transaction::require_durable();
         if before.hinted_at().is_some() && cursor.lease.is_none() {
-            // Wake one waiting consumer, because only one can lease the partition. For a delayed retry, wake all
-            // consumers to tell them when it is due, because a single consumer might be busy at that time.
-            let consumers = if cursor.not_before.is_some() { usize::MAX } else { 1 };
+            // Wake one waiting consumer, because only one can lease the partition, unless it has become parallel. For a
+            // delayed retry, wake all consumers to tell them when it is due, because a single one might be busy then.
+            let wakes_all = cursor.not_before.is_some() || is_parallel(self.queue, self.partition, self.group);
+            let consumers = if wakes_all { usize::MAX } else { 1 };
             transaction::wake_some_consumers(self.queue.qid, consumers);
         }
         Ok(results)

@@ -395,3 +395,22 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
     s[0].run("ROLLBACK").await;
     assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_that_becomes_parallel_is_ready_when_its_ordered_lease_has_ended() {
+    let s = sessions(2).await;
+    s[0].append("q", "x", &["a", "b"]).await;
+    s[1].run("BEGIN").await;
+    let lease = s[1].one("SELECT lease_id FROM queen.pop('q', 'g')").await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    let is_ready_after_pop = async || {
+        assert_eq!(s[0].pop("'q', 'g'").await.len(), 0);
+        s[0].one(&call(Duration::ZERO)).await
+    };
+    assert_eq!(is_ready_after_pop().await, "f", "the ordered pop is not committed");
+    s[1].run("COMMIT").await;
+    assert_eq!(is_ready_after_pop().await, "f", "the lease has not ended");
+    s[1].run(&format!("SELECT queen.nack('{lease}', 'a', delay => '1 hour')")).await;
+    assert_eq!(s[0].one(&call(Duration::ZERO)).await, "t");
+    assert_eq!(s[0].pop("'q', 'g'").await[0].transaction_id, "b");
+}
