@@ -25,8 +25,8 @@
 --   delay           With the status failed or retry, the time until the message is delivered again, as in queen.nack.
 -- Result: One row. success tells whether the acknowledgment was accepted. If it was refused, error contains the reason,
 --         but the call raises no SQL error.
--- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); QN011 (damaged segment); QN012 (unknown
---         segment format).
+-- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
+--         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
 -- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
 --         queen.dead_letter_record (written).
 -- Locks: The group's cursor in the partition, until the transaction ends.

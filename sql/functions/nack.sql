@@ -14,10 +14,11 @@
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
 --                   failure is counted. In an ordered partition, later messages wait, too. NULL means that the queue's
---                   options decide.
+--                   options decide. The status dlq ignores the delay.
 -- Result: One row. success is false if the lease has ended or expired.
--- Errors: 22023 (unknown status, or negative delay); QN017 (the lease contains several messages with this transaction
---         id in different partitions: use queen.ack); QN011 (damaged segment); QN012 (unknown segment format).
+-- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
+--         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
+--         segment); QN012 (unknown segment format).
 -- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
 --         queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.

@@ -110,6 +110,8 @@ pub fn acks_of_reached(
         .map(|(position, ack)| Acknowledgment { position, status: ack.effective_status(rules) })
         .collect();
     let first_failure = items.iter().zip(acks).filter_map(|(item, ack)| match item.position {
+        // A dead letter is not delivered again, so its delay would only hold up the messages after it.
+        Position::Offset(offset) if item.status == Status::DeadLetter => Some((offset, None)),
         Position::Offset(offset) if item.status != Status::Completed => Some((offset, ack.delay)),
         _ => None,
     });

@@ -369,3 +369,31 @@ async fn a_failure_with_the_code_retries_exhausted_is_final_and_counts_as_exhaus
         );
     }
 }
+
+#[tokio::test]
+async fn the_delay_of_a_dead_letter_does_not_pause_its_partition() {
+    let db = Db::new().await;
+    db.push("q", "a b").await;
+    let lease = pop_one(&db).await.lease;
+    assert_eq!(
+        db.rows(&format!("SELECT dlq FROM queen.nack('{lease}', 'a', 'no', 'dlq', delay => '1 hour')")).await,
+        "t"
+    );
+    assert_eq!(pop_one(&db).await.ids, "b");
+}
+
+#[tokio::test]
+async fn a_delay_of_months_counts_the_days_of_the_following_months() {
+    let db = Db::new().await;
+    for months in 1..=6 {
+        db.push_to("q", &months.to_string(), "a").await;
+        let (lease, delay) = (pop_one(&db).await.lease, format!("interval '{months} months'"));
+        let nack = format!("SELECT queen.nack('{lease}', 'a', delay => {delay})");
+        let due = format!("max(not_before) BETWEEN now() + {delay} AND clock_timestamp() + {delay} + interval '1 min'");
+        assert_eq!(
+            db.rows(&format!("{nack}; SELECT {due} FROM queen.cursor")).await.lines().last(),
+            Some("t"),
+            "{delay}"
+        );
+    }
+}
