@@ -92,13 +92,15 @@ fn passed_by_all(
 ) -> Result<Option<i64>> {
     let mut lowest = None;
     for group in groups {
-        let of_parallel = if is_parallel(queue, partition, group) {
-            ReceivedMessages::read(tables, group.gid, partition.pid).map(|received| received.settled())
-        } else {
-            None
+        // Read the cursor for parallel pops last, whatever the queue's options were when retention began, because a
+        // concurrent pop may be replacing the cursor for ordered pops by it.
+        let of_ordered = cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed);
+        let settled = match of_ordered {
+            Some(_) if !is_parallel(queue, partition, group) => of_ordered,
+            _ => ReceivedMessages::read(tables, group.gid, partition.pid)
+                .map(|received| received.settled())
+                .or(of_ordered),
         };
-        let settled =
-            of_parallel.or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed));
         let passed = match settled {
             Some(settled) => settled,
             // Do not delay retention for a group that pops only by partition name, and has never popped from this
