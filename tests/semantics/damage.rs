@@ -136,22 +136,25 @@ async fn verify_finds_a_hash_table_that_does_not_match_the_frames() {
 #[tokio::test]
 async fn a_rolled_back_message_before_a_damaged_segment_is_delivered_once() {
     let db = Db::new().await;
-    db.configure("q", r#"{"parallel": "all"}"#).await;
-    db.pop("'q'").await;
-    for id in ["a", "b", "c"] {
-        db.push_to("q", "x", id).await;
-    }
-    damage(&db, "x", 2).await;
     let other = db.session().await;
-    other.run("BEGIN").await;
-    assert_eq!(other.pop("'q'").await.ids, "a");
-    assert_eq!(db.pop("'q'").await.ids, "b");
-    other.run("ROLLBACK").await;
-    // A pop chooses at random whether it reads new messages first.
-    let mut delivered = String::new();
-    for _ in 0..50 {
-        delivered += &db.pop("'q'").await.ids;
-        skip_one_minute(&db).await;
+    // A pop chooses at random whether it reads new messages first, so the test uses several queues.
+    for queue in (0..12).map(|n| format!("q{n}")) {
+        let pop = format!("'{queue}'");
+        db.configure(&queue, r#"{"parallel": "all"}"#).await;
+        db.pop(&pop).await;
+        for id in ["a", "b", "c"] {
+            db.push_to(&queue, &queue, id).await;
+        }
+        damage(&db, &queue, 2).await;
+        other.run("BEGIN").await;
+        assert_eq!(other.pop(&pop).await.ids, "a");
+        assert_eq!(db.pop(&pop).await.ids, "b");
+        other.run("ROLLBACK").await;
+        let mut delivered = String::new();
+        for _ in 0..40 {
+            delivered += &db.pop(&pop).await.ids;
+            skip_one_minute(&db).await;
+        }
+        assert_eq!(delivered, "a");
     }
-    assert_eq!(delivered, "a");
 }
