@@ -425,6 +425,12 @@ impl QueueOptions {
             "retryDelay" | "retryMaxDelay" | "retryJitter" if self.retry_backoff == Backoff::None => {
                 Some("retryBackoff is none, so there is no pause after a failure")
             }
+            "concurrency" if self.parallel == Parallel::None => {
+                Some("it limits only parallel partitions, and the option parallel is none")
+            }
+            "partitionConcurrency" if self.parallel != Parallel::All => {
+                Some("it limits named partitions only if the option parallel is all")
+            }
             _ => None,
         };
         let set =

@@ -150,6 +150,10 @@ fn options_without_effect_are_listed_with_the_reason() {
     assert_eq!(names(r#"{"ttl":60,"priority":1,"maxSize":100,"leaseTime":5}"#), ["priority", "maxSize", "ttl"]);
     assert_eq!(names(r#"{"retryDelay":500}"#), ["retryDelay"]);
     assert!(names(r#"{"retryDelay":500,"retryBackoff":"fixed"}"#).is_empty());
+    let limits = |parallel| names(&format!(r#"{{"concurrency":5,"partitionConcurrency":2,"parallel":"{parallel}"}}"#));
+    assert_eq!(limits("none"), ["concurrency", "partitionConcurrency"]);
+    assert_eq!(limits("default"), ["partitionConcurrency"]);
+    assert!(limits("all").is_empty());
     assert!(names(&QueueOptions::configured_default().to_json()).is_empty());
 }
 
