@@ -32,8 +32,11 @@ pub fn configure(
     if options.parallel < queue.options.parallel && parallel_cursor::any_of_queue(tables, queue.qid) {
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
-        return Err(error(ErrorKind::InvalidOption, message)
-            .with_hint("Drop the queue's groups first: SELECT queen.drop_consumer_group(...)."));
+        return Err(error(ErrorKind::InvalidOption, message).with_hint(
+            "Stop the producers, and the consumers when they have finished. Then drop each group with \
+             queen.drop_consumer_group, change the option, and call queen.seek(queue, group, to_end => true). Without \
+             the seek, a group may get all stored messages again.",
+        ));
     }
     queue::set_options(queue.qid, &options);
     audit(name, &queue.options, &options);
@@ -45,8 +48,7 @@ pub fn configure(
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
-    // Once a partition may be consumed in parallel, consumers no longer have to wait for another consumer's lease to
-    // end.
+    // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
         delivery_hints::sweep_for_shorter_delay(tables, queue.qid);

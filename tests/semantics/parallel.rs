@@ -209,6 +209,9 @@ async fn a_queue_in_use_can_become_parallel_but_not_ordered_again() {
     assert!(message.contains("cannot be reduced"), "{message}");
     db.run("SELECT queen.drop_consumer_group('g')").await;
     db.configure("q", r#"{"parallel": "none"}"#).await;
+    db.run("SELECT queen.seek('q', 'g', to_end => true)").await;
+    db.push("q", "e").await;
+    assert_eq!(db.pop(&format!("{POP}, batch => 9")).await.ids, "e");
     db.verify().await;
 }
 
