@@ -1130,6 +1130,7 @@ CREATE FUNCTION queen.ack(
 COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
 'Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
 In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+With the status failed or retry, a delay works as in queen.nack.
 Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
 REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
@@ -1351,6 +1352,8 @@ CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode tex
 COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
 'Creates a queue or changes its options. Returns all options with their values.
 With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
+Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
+dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
 Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 
@@ -3857,6 +3860,8 @@ CREATE FUNCTION queen.nack(
 
 COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
 'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+With a delay, queen delivers it again after that time, whatever retryLimit is.
+In an ordered partition, first acknowledge the messages before the failed one.
 Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
 
@@ -3908,6 +3913,7 @@ CREATE PROCEDURE queen.next(
 
 COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
 'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
 Not allowed inside a transaction block.
 Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;

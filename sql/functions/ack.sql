@@ -47,6 +47,7 @@ CREATE FUNCTION queen.ack(
 COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
 'Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
 In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+With the status failed or retry, a delay works as in queen.nack.
 Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
 REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;

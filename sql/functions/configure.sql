@@ -28,6 +28,8 @@ CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode tex
 COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
 'Creates a queue or changes its options. Returns all options with their values.
 With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
+Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
+dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
 Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin;

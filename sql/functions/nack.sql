@@ -36,6 +36,8 @@ CREATE FUNCTION queen.nack(
 
 COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
 'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+With a delay, queen delivers it again after that time, whatever retryLimit is.
+In an ordered partition, first acknowledge the messages before the failed one.
 Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval) TO queen_consumer;

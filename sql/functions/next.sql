@@ -44,6 +44,7 @@ CREATE PROCEDURE queen.next(
 
 COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
 'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
 Not allowed inside a transaction block.
 Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;

@@ -82,9 +82,12 @@ fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
         Some("started") => UniqueUntil::Started,
         Some(_) => return Err(error(ErrorKind::InvalidArgument, "unique_until must be 'settled' or 'started'")),
     };
-    if args.transaction_id.is_none() || args.delay.is_some() || args.deliver_at.is_some() {
-        let problem = "unique_until needs a transaction_id, and cannot be combined with delay or deliver_at";
-        return Err(error(ErrorKind::InvalidArgument, problem));
+    if args.transaction_id.is_none() {
+        return Err(error(ErrorKind::InvalidArgument, "unique_until needs a transaction_id"));
+    }
+    if args.delay.is_some() || args.deliver_at.is_some() {
+        return Err(error(ErrorKind::InvalidArgument, "unique_until cannot be combined with delay or deliver_at")
+            .with_hint("Use timer_key instead: a push replaces the scheduled message with the same key."));
     }
     Ok(Some(until))
 }
