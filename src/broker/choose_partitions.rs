@@ -13,7 +13,7 @@ use crate::pg::{clock, database, transaction};
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery;
 use crate::tables::delivery_hint::{self, DueHint, Hint};
-use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::parallel_cursor::{self, is_parallel};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
@@ -500,7 +500,9 @@ impl Search<'_> {
         Some(match known {
             Some(group) if group.registered => group,
             Some(mut group) => {
-                subscription::register(tables, &mut group, self.asks_to_conflate());
+                // A group that has popped messages in parallel cannot begin to skip older ones.
+                let conflation = self.asks_to_conflate() && parallel_cursor::of_group(tables, group.gid).is_empty();
+                subscription::register(tables, &mut group, conflation);
                 delivery_hints::sweep_for_new_group(tables, group.gid);
                 group
             }

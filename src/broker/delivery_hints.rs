@@ -66,13 +66,14 @@ pub fn add_for_append(
     appended: &Appended,
 ) {
     let Appended { before, end, created_at } = *appended;
-    let of_parallel = if is_parallel(queue, partition, group) {
-        parallel_cursor::may_be_drained(tables, group.gid, partition.pid, before.offset)
-    } else {
-        None
-    };
-    let idle = of_parallel
-        .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
+    let of_ordered = || cursor::may_be_drained(tables, group.gid, partition.pid, before.offset);
+    let of_parallel = || parallel_cursor::may_be_drained(tables, group.gid, partition.pid, before.offset);
+    let idle = is_parallel(queue, partition, group)
+        .then(of_parallel)
+        .flatten()
+        .or_else(of_ordered)
+        // A parallel pop may have replaced the group's cursor since this push has read the queue's options.
+        .or_else(|| before.written_at.and_then(|_| of_parallel()))
         // If a group has never read the partition, only the first push after the start of the group's subscription must
         // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
         // show whether an earlier push has told the group about the partition, so assume that none has.
@@ -85,7 +86,10 @@ pub fn add_for_append(
         delivery_hint::insert(tables, group.gid, due_at(queue, created_at), partition.pid);
     }
     if queue.options.window_buffer > 0 {
-        let committed = cursor::newest(tables, group.gid, partition.pid).map_or(-1, |c| c.committed);
+        let committed = parallel_cursor::newest(tables, group.gid, partition.pid)
+            .map(|newest| newest.received.upto)
+            .or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed))
+            .unwrap_or(-1);
         let full = i64::from(WINDOW_FULL);
         if before.offset - committed < full && end - committed >= full {
             delivery_hint::insert(tables, group.gid, clock::now(), partition.pid);

@@ -173,6 +173,10 @@ fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Tar
 
 fn move_parallel(tables: &Tables, group: &Subscription, pid: i64, target: Target) {
     parallel_cursor::lock_alone(tables, group.gid, pid);
+    if parallel_cursor::newest(tables, group.gid, pid).is_none() {
+        // The group's first parallel pop was rolled back, perhaps together with the option that allowed it.
+        return move_cursors(tables, group, &[pid], target);
+    }
     delivery::remove_all(tables, group.gid, pid);
     let stored = StoredRange::read(tables, pid);
     let committed = committed_after(tables, pid, target, &stored);

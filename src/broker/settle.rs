@@ -155,11 +155,15 @@ pub fn reach(tables: &Tables, tenant: u128, partition_id: u128, group: &str) -> 
         return Ok(Reached::Refused(NO_PARTITION));
     };
     let Some(group) = subscription::find(tables, queue.qid, group) else { return Ok(Reached::Refused(NO_CONSUMER)) };
-    if is_parallel(&queue, &partition, &group) && parallel_cursor::newest(tables, group.gid, partition.pid).is_some() {
+    let has_parallel_cursor = || parallel_cursor::newest(tables, group.gid, partition.pid).is_some();
+    if is_parallel(&queue, &partition, &group) && has_parallel_cursor() {
         return Ok(Reached::Parallel(Box::new((partition, queue, group))));
     }
     if cursor::newest(tables, group.gid, partition.pid).is_none() {
-        return Ok(Reached::Refused(NO_CONSUMER));
+        return Ok(match has_parallel_cursor() {
+            true => Reached::Parallel(Box::new((partition, queue, group))),
+            false => Reached::Refused(NO_CONSUMER),
+        });
     }
     Ok(match cursor::lock_newest(tables, group.gid, partition.pid, IfLocked::Wait) {
         LockedCursor::Held(cursor) => Reached::Held(Box::new(Held { cursor: *cursor, partition, queue, group })),

@@ -9,7 +9,7 @@ use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, LockedCursor};
-use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::parallel_cursor::{self, is_parallel};
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, Subscription};
@@ -87,18 +87,22 @@ fn progress(
     hold: bool,
 ) -> Result<Option<Progress>> {
     let (gid, pid) = (group.gid, partition.pid);
-    if is_parallel(queue, partition, group) {
+    let of_parallel = || {
         if hold {
             lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
         }
-        if let Some(received) = ReceivedMessages::read(tables, gid, pid) {
-            return Ok(Some(match received.unsettled.iter().find(|one| (one.first..=one.last).contains(&offset)) {
-                _ if offset > received.upto => Progress::Waiting,
-                Some(delivery) if delivery.attempts == 0 && delivery.due_at != MAY_ROLL_BACK => Progress::Waiting,
-                Some(_) => Progress::Started,
-                None => Progress::Settled,
-            }));
-        }
+        let received = ReceivedMessages::read(tables, gid, pid)?;
+        Some(match received.unsettled.iter().find(|one| (one.first..=one.last).contains(&offset)) {
+            _ if offset > received.upto => Progress::Waiting,
+            Some(delivery) if delivery.attempts == 0 && delivery.due_at != MAY_ROLL_BACK => Progress::Waiting,
+            Some(_) => Progress::Started,
+            None => Progress::Settled,
+        })
+    };
+    if is_parallel(queue, partition, group)
+        && let Some(progress) = of_parallel()
+    {
+        return Ok(Some(progress));
     }
     let cursor = if hold {
         match cursor::lock_newest(tables, gid, pid, IfLocked::Skip) {
@@ -110,6 +114,13 @@ fn progress(
     } else {
         cursor::newest(tables, gid, pid)
     };
+    // A parallel pop may have replaced the group's cursor since this push has read the queue's options.
+    if cursor.is_none()
+        && parallel_cursor::newest(tables, gid, pid).is_some()
+        && let Some(progress) = of_parallel()
+    {
+        return Ok(Some(progress));
+    }
     Ok(Some(match cursor {
         Some(cursor) if cursor.committed >= offset => Progress::Settled,
         Some(cursor) if cursor.deliveries.attempts_of(offset) > 0 => Progress::Started,

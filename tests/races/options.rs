@@ -185,3 +185,51 @@ async fn pop_that_began_before_a_switch_to_parallel_gets_no_leased_message() {
         assert_eq!(late.result().await.len(), 0, "{has_cursor}");
     }
 }
+
+/// Regression: the push found no cursor for ordered pops. So it wrote no delivery hint, and it counted the settled
+/// message with the same transaction id as waiting.
+#[tokio::test(flavor = "multi_thread")]
+async fn push_that_began_before_a_switch_to_parallel_is_delivered() {
+    for arguments in ["transaction_id => NULL", "transaction_id => 'old', unique_until => 'settled'"] {
+        let s = sessions(3).await;
+        s[0].pop("'q'").await;
+        s[0].append("q", "x", &["old"]).await;
+        s[0].pop("'q', auto_ack => true").await;
+        // The lock stops the push after it has read the queue's options.
+        s[0].run("BEGIN; LOCK TABLE queen.segment").await;
+        let (push, waits) =
+            s[1].start_and_watch(&s[2], &format!("SELECT queen.push('q', '1', 'x', {arguments})")).await;
+        assert!(waits);
+        s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}'); SELECT queen.pop('q'); COMMIT"#).await;
+        push.result().await;
+        assert_eq!(s[0].pop("'q'").await.len(), 1, "{arguments}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seek_that_waits_for_a_rolled_back_switch_to_parallel_leaves_the_partition_ordered() {
+    let s = sessions(3).await;
+    s[0].pop("'q', 'g'").await;
+    s[0].append("q", "x", &["a", "b"]).await;
+    s[0].run(r#"BEGIN; SELECT queen.configure('q', '{"parallel": "all"}'); SELECT queen.pop('q', 'g')"#).await;
+    let seek = "SELECT queen.seek('q', 'g', to_timestamp => '-infinity', partition => 'x')";
+    let (seek, waits) = s[1].start_and_watch(&s[2], seek).await;
+    assert!(waits);
+    s[0].run("ROLLBACK").await;
+    seek.result().await;
+    assert_eq!(s[0].pop("'q', 'g'").await.len(), 1);
+    assert_eq!(s[0].pop("'q', 'g'").await.len(), 0, "the partition is leased");
+}
+
+#[tokio::test]
+async fn group_that_pops_while_parallel_is_being_turned_off_gets_each_message_once() {
+    let s = sessions(2).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    s[0].append("q", "x", &["a", "b"]).await;
+    s[0].run(r#"BEGIN; SELECT queen.configure('q', '{"parallel": "none"}')"#).await;
+    let first = s[1].one("SELECT lease_id FROM queen.pop('q')").await;
+    s[0].run("COMMIT").await;
+    let ack = format!("SELECT success FROM queen.partitions p, queen.ack(p.partition_id, 'a', lease_id => '{first}')");
+    assert_eq!(s[1].one(&ack).await, "t");
+    assert_eq!(s[1].one("SELECT string_agg(transaction_id, ' ') FROM queen.pop('q', batch => 9)").await, "b");
+}

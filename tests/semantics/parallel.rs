@@ -487,3 +487,21 @@ async fn ack_delays_a_message_as_nack_does() {
         assert_eq!(depth(&db).await, "1|0|0", "{parallel}");
     }
 }
+
+#[tokio::test]
+async fn a_group_that_has_popped_in_parallel_does_not_begin_to_conflate() {
+    let db = with_messages("a b c").await;
+    assert_eq!(db.pop(&format!("{POP}, partition => 'Default'")).await.ids, "a");
+    assert_eq!(db.pop(&format!("{POP}, conflation => true")).await.ids, "b");
+}
+
+#[tokio::test]
+async fn a_full_buffer_window_is_delivered_at_once() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "default", "windowBuffer": 3600}"#).await;
+    db.pop(POP).await;
+    for _ in 0..3 {
+        db.run("SELECT queen.push_many('q', array_fill('1'::jsonb, '{150}'))").await;
+        assert_eq!(db.rows(&format!("SELECT count(*) FROM queen.pop({POP}, batch => 999)")).await, "150");
+    }
+}

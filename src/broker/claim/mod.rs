@@ -23,6 +23,7 @@ use crate::tables::subscription::Subscription;
 pub use parallel::settle_unreceived;
 use queen_core::ack::Lease;
 use queen_core::id::lease_id;
+use queen_core::parallel::Writer;
 use std::cell::Cell;
 use undeliverable::{FiledCount, Next};
 
@@ -136,8 +137,9 @@ pub fn claim(
     request: &ClaimRequest,
     found_by: FoundBy<'_>,
 ) -> Result<Claim> {
+    let claiming = Claiming { tables, queue, partition, group, request, found_by };
     if is_parallel(queue, partition, group) {
-        return parallel::claim(&Claiming { tables, queue, partition, group, request, found_by });
+        return parallel::claim(&claiming);
     }
     let skips = |cursor: &Cursor| match found_by {
         FoundBy::Hint(due, IfLeased::Skip) => cursor.keeps_hint(due.hint.due_at, clock::now()).is_some(),
@@ -146,14 +148,14 @@ pub fn claim(
     let (mut cursor, missing) = match cursor::lock_unless(tables, group.gid, partition.pid, IfLocked::Skip, skips) {
         LockedCursor::Busy => return Ok(Claim::Busy),
         LockedCursor::Held(cursor) => (*cursor, false),
-        // The partition has become parallel since this pop has read the queue's options.
-        LockedCursor::Missing if parallel_cursor::newest(tables, group.gid, partition.pid).is_some() => {
+        // The group's first parallel pop has replaced the cursor, although this pop has read other queue options.
+        LockedCursor::Missing if let Some(newest) = parallel_cursor::newest(tables, group.gid, partition.pid) => {
             cursor::cancel_creation(group.gid, partition.pid);
-            return Ok(Claim::Busy);
+            // An uncommitted pop may roll back together with the change of the options.
+            return if newest.writer == Writer::Committed { parallel::claim(&claiming) } else { Ok(Claim::Busy) };
         }
         LockedCursor::Missing => (Cursor::initial(group.gid, partition.pid, start_of(tables, group, partition)?), true),
     };
-    let claiming = Claiming { tables, queue, partition, group, request, found_by };
     let mut filed = FiledCount::default();
     let claimed = claiming.claim_from(&mut cursor, &mut filed);
     let written = match claimed {
