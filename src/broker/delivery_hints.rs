@@ -66,14 +66,17 @@ pub fn add_for_append(
     appended: &Appended,
 ) {
     let Appended { before, end, created_at } = *appended;
-    let of_ordered = || cursor::may_be_drained(tables, group.gid, partition.pid, before.offset);
-    let of_parallel = || parallel_cursor::may_be_drained(tables, group.gid, partition.pid, before.offset);
-    let idle = is_parallel(queue, partition, group)
-        .then(of_parallel)
-        .flatten()
-        .or_else(of_ordered)
-        // A parallel pop may have replaced the group's cursor since this push has read the queue's options.
-        .or_else(|| before.written_at.and_then(|_| of_parallel()))
+    let of_parallel = if is_parallel(queue, partition, group) {
+        parallel_cursor::may_be_drained(tables, group.gid, partition.pid, before.offset)
+    } else {
+        None
+    };
+    // A parallel pop may have replaced the group's cursor since this push has read the queue's options.
+    let has_become_parallel =
+        || before.written_at.is_some() && parallel_cursor::exists(tables, group.gid, partition.pid);
+    let idle = of_parallel
+        .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
+        .or_else(|| has_become_parallel().then_some(true))
         // If a group has never read the partition, only the first push after the start of the group's subscription must
         // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
         // show whether an earlier push has told the group about the partition, so assume that none has.

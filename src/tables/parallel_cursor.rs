@@ -77,6 +77,12 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     newest
 }
 
+/// Returns whether the group has a cursor in the partition, committed or not. Needs only one index scan, but may miss a
+/// cursor that a pop is replacing. A push can accept that, because such a pop sees the messages that the push has written.
+pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
+    scan_from(&tables.parallel_cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
+}
+
 /// Returns the state (running, committed or rolled back) of the transaction that wrote version number `row` of a
 /// consumer group's cursor, and the TID of that version.
 pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
