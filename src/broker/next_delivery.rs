@@ -125,8 +125,8 @@ fn of_existing_group(
         };
         return Ok(rest.into_iter().chain(rolled_back).chain(again).min());
     }
-    // If the group is about to switch to parallel pops, an ordered pop still blocks the partition, but a retry pause does
-    // not.
+    // If the group is about to switch to parallel pops, an ordered pop still blocks the partition, but a retry pause
+    // does not.
     let is_switching = is_parallel(queue, partition, group);
     if is_switching && cursor::is_being_changed(tables, group.gid, partition.pid) {
         return Ok(Some(now + RECHECK));

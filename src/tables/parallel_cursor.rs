@@ -78,7 +78,7 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
 }
 
 /// Returns whether the group has a cursor in the partition, committed or not. Needs only one index scan, but may miss a
-/// cursor that a pop is replacing. A push can accept that, because such a pop sees the messages that the push has written.
+/// cursor that a pop is replacing. A push can accept that, because such a pop sees the push's messages.
 pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
     scan_from(&tables.parallel_cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
 }

@@ -128,7 +128,7 @@ pub enum FoundBy<'a> {
 }
 
 /// Claims the messages of a partition that a consumer group can get now. Returns `CorruptSegment` if the table row with
-/// the first message to deliver is damaged. After an error, the caller may still commit, because no message was claimed.
+/// the first message to deliver is damaged. An error claims no message, so the caller may still commit.
 pub fn claim(
     tables: &Tables,
     queue: &Queue,

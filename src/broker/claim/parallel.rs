@@ -140,8 +140,8 @@ impl<'a> ParallelPop<'a> {
                 (newest.received, None)
             }
             None => {
-                // Do not move a lease to the table `delivery`, because its consumer could not acknowledge messages until
-                // this transaction commits.
+                // Do not move a lease to the table `delivery`, because its consumer could not acknowledge messages
+                // until this transaction commits.
                 let is_leased = |cursor: &Cursor| cursor.live_lease(now).is_some();
                 let cursor = match cursor::lock_unless(tables, gid, pid, IfLocked::Skip, is_leased) {
                     LockedCursor::Busy => return Ok(None),
