@@ -505,3 +505,24 @@ async fn a_full_buffer_window_is_delivered_at_once() {
         assert_eq!(db.rows(&format!("SELECT count(*) FROM queen.pop({POP}, batch => 999)")).await, "150");
     }
 }
+
+/// Regression: the pop that filled its batch with the last new message deleted the partition's only delivery hint.
+#[tokio::test]
+async fn a_rolled_back_message_is_found_after_the_last_new_one() {
+    let db = Db::new().await;
+    let other = db.session().await;
+    // A pop chooses at random whether it reads new messages first, so the test uses several queues.
+    for queue in (0..12).map(|n| format!("q{n}")) {
+        let pop = format!("'{queue}'");
+        db.configure(&queue, PARALLEL).await;
+        db.pop(&pop).await;
+        db.push(&queue, "a b c").await;
+        other.run("BEGIN").await;
+        assert_eq!(other.pop(&pop).await.ids, "a");
+        assert_eq!(db.pop(&pop).await.ids, "b");
+        other.run("ROLLBACK").await;
+        let mut rest = [db.pop(&pop).await.ids, db.pop(&pop).await.ids];
+        rest.sort();
+        assert_eq!(rest, ["a", "c"]);
+    }
+}

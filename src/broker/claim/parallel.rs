@@ -50,12 +50,11 @@ fn claim_locked(claiming: &Claiming<'_>) -> Result<Claim> {
     let Some(mut pop) = ParallelPop::begin(claiming)? else { return Ok(Claim::Busy) };
     pop.request.messages = pop.request.messages.min(free);
     // Choose randomly whether new messages or redeliveries come first, so that neither kind starves the other.
-    let is_new_first = pop.now & 1 == 0;
-    let delivered = [is_new_first, !is_new_first].into_iter().try_for_each(|is_new| match is_new {
-        _ if pop.is_complete() => Ok(()),
-        true => pop.deliver_new(),
-        false => pop.deliver_again(),
-    });
+    let delivered = if pop.now & 1 == 0 {
+        pop.deliver_new().and_then(|()| pop.deliver_again())
+    } else {
+        pop.deliver_again().and_then(|()| pop.deliver_new())
+    };
     // Store the group's position even if messages are damaged, because `begin` may have written `delivery` rows.
     let claim = pop.end();
     delivered.map(|()| claim)
@@ -195,6 +194,9 @@ impl<'a> ParallelPop<'a> {
 
     /// Delivers messages that no pop of the group has received yet.
     fn deliver_new(&mut self) -> Result<()> {
+        if self.is_complete() {
+            return Ok(());
+        }
         let Claiming { tables, partition, group, .. } = *self.claiming;
         let mut cursor = Cursor::initial(group.gid, partition.pid, self.after.upto);
         match self.read(&mut cursor, self.request.messages) {
@@ -219,10 +221,11 @@ impl<'a> ParallelPop<'a> {
         Ok(())
     }
 
-    /// Delivers messages again if their lease, or the pause after a failure, has ended.
+    /// Delivers messages again if their lease, or the pause after a failure, has ended. Must run even if the pop has
+    /// enough messages, because the partition's delivery hint has to stay while a redelivery is due.
     fn deliver_again(&mut self) -> Result<()> {
         let Claiming { tables, partition, group, .. } = *self.claiming;
-        let limit = usize::try_from(self.request.messages).unwrap_or(usize::MAX);
+        let limit = usize::try_from(self.request.messages).unwrap_or(0);
         let due = delivery::due(tables, group.gid, partition.pid, self.now, limit);
         self.may_have_more |= due.more;
         for delivery in due.deliveries {
