@@ -451,6 +451,21 @@ CREATE TABLE queen.trace_name (
 CREATE INDEX trace_name_idx
     ON queen.trace_name (tenant, name, created_at, trace_id) INCLUDE (partition_id, transaction_hash);
 
+-- One row for each installation and update. A restore adds the rows of its dump, so the highest version in a dump is
+-- the one that wrote it.
+CREATE TABLE queen.version_history (
+    version      text NOT NULL,
+    updated_from text,                     -- NULL for an installation
+    at           timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp()
+) USING heap;
+ALTER TABLE queen.version_history REPLICA IDENTITY FULL;
+INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+
+-- The release whose behaviour this database keeps. Without a row, it has today's.
+CREATE TABLE queen.compatible_release (
+    release text CONSTRAINT compatible_release_pkey PRIMARY KEY
+) USING heap;
+
 -- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
 -- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
 ALTER TABLE queen.segment SET (vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -517,7 +532,7 @@ BEGIN
   FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor',
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
-                           'dlq_event_seq_seq',
+                           'version_history', 'compatible_release', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -1,0 +1,6494 @@
+\echo Use "CREATE EXTENSION queen" to load this file. \quit
+
+-- 00-guard-and-roles.sql
+
+-- Checks the database and the schema before anything is created, then creates the roles.
+
+-- CREATE EXTENSION uses the schema queen if it already exists. This script and the views would then use operators and
+-- types that the owner of the schema has created there. So the schema must be empty and belong to a superuser, and no
+-- other role may create objects in it.
+DO $guard$
+DECLARE
+    owner  text;
+    holder boolean;
+    other  text;
+BEGIN
+    IF pg_catalog.getdatabaseencoding() OPERATOR(pg_catalog.<>) 'UTF8' THEN
+        RAISE EXCEPTION 'queen needs a database with encoding UTF8, but this one has %', pg_catalog.getdatabaseencoding()
+              USING ERRCODE = 'feature_not_supported',
+                    HINT = 'Create one: CREATE DATABASE name ENCODING ''UTF8'' LOCALE ''C.UTF-8'' TEMPLATE template0;';
+    END IF;
+
+    SELECT r.rolname, r.rolsuper INTO STRICT owner, holder
+      FROM pg_catalog.pg_namespace n
+      JOIN pg_catalog.pg_roles r ON r.oid OPERATOR(pg_catalog.=) n.nspowner
+     WHERE n.nspname OPERATOR(pg_catalog.=) 'queen';
+    IF NOT holder THEN
+        RAISE EXCEPTION 'schema "queen" belongs to "%", which is not a superuser', owner
+              USING ERRCODE = 'insufficient_privilege',
+                    DETAIL = 'The extension uses the objects in its schema, so their owner could run code as a superuser.',
+                    HINT = 'Drop the schema, or take it over: ALTER SCHEMA queen OWNER TO CURRENT_USER;';
+    END IF;
+
+    SELECT coalesce(r.rolname, 'PUBLIC') INTO other
+      FROM pg_catalog.pg_namespace n
+     CROSS JOIN pg_catalog.aclexplode(n.nspacl) a
+      LEFT JOIN pg_catalog.pg_roles r ON r.oid OPERATOR(pg_catalog.=) a.grantee
+     WHERE n.nspname OPERATOR(pg_catalog.=) 'queen'
+       AND a.privilege_type OPERATOR(pg_catalog.=) 'CREATE'
+       AND a.grantee OPERATOR(pg_catalog.<>) n.nspowner
+       -- Skip the check if this transaction has created the schema, because no other role could use it yet. If default
+       -- privileges have granted the right, 90-revoke-default-rights.sql revokes it.
+       AND pg_catalog.age(n.xmin) OPERATOR(pg_catalog.<>) 0
+     LIMIT 1;
+    IF other IS NOT NULL THEN
+        RAISE EXCEPTION 'role "%" may create objects in schema "queen"', other
+              USING ERRCODE = 'insufficient_privilege',
+                    DETAIL = 'The extension uses the objects in its schema, so this role could run code as a superuser.',
+                    HINT = pg_catalog.format('REVOKE CREATE ON SCHEMA queen FROM %s;', other);
+    END IF;
+
+    SELECT x.what INTO other
+      FROM (SELECT pg_catalog.format('relation %s', c.relname) AS what FROM pg_catalog.pg_class c
+             WHERE c.relnamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace
+            UNION ALL
+            SELECT pg_catalog.format('function %s', p.proname) FROM pg_catalog.pg_proc p
+             WHERE p.pronamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace
+            UNION ALL
+            SELECT pg_catalog.format('type %s', t.typname) FROM pg_catalog.pg_type t
+             WHERE t.typnamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace
+            UNION ALL
+            SELECT pg_catalog.format('operator %s', o.oprname) FROM pg_catalog.pg_operator o
+             WHERE o.oprnamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace) x
+     LIMIT 1;
+    IF other IS NOT NULL THEN
+        RAISE EXCEPTION 'schema "queen" is not empty: it contains the %', other
+              USING ERRCODE = 'duplicate_object',
+                    HINT = 'The extension needs an empty schema. Move or drop the objects in it, then try again.';
+    END IF;
+END
+$guard$;
+
+-- Roles belong to the whole cluster, so another database may have created them already, or may be creating them now.
+-- DROP EXTENSION does not drop these roles. They cannot log in, so administrators grant them to logins.
+--
+--   queen_producer    pushes
+--   queen_consumer    pops, waits and acknowledges
+--   queen_viewer      reads views, messages and dead letters
+--   queen_operator    as queen_viewer; also moves, deletes, replays, repairs and discards dead letters
+--   queen_admin       as all of these; also manages queues and consumer groups, purges dead letters and runs maintenance
+--   queen_sidecar     for the login of the sidecar, queen's HTTP server
+DO $roles$
+DECLARE
+    role_name text;
+    link      text[];
+BEGIN
+    FOREACH role_name IN ARRAY ARRAY['queen_producer', 'queen_consumer', 'queen_viewer', 'queen_operator', 'queen_admin',
+                                     'queen_sidecar']
+    LOOP
+        IF pg_catalog.to_regrole(role_name) IS NULL THEN
+            BEGIN
+                EXECUTE pg_catalog.format('CREATE ROLE %I NOLOGIN', role_name);
+            EXCEPTION WHEN duplicate_object OR unique_violation THEN
+                NULL;   -- Another database has just created it.
+            END;
+        END IF;
+    END LOOP;
+
+    FOREACH link SLICE 1 IN ARRAY ARRAY[['queen_viewer', 'queen_operator'], ['queen_operator', 'queen_admin'],
+                                        ['queen_producer', 'queen_admin'], ['queen_consumer', 'queen_admin']]
+    LOOP
+        IF NOT EXISTS (SELECT FROM pg_catalog.pg_auth_members m
+                        WHERE m.roleid OPERATOR(pg_catalog.=) pg_catalog.to_regrole(link[1])
+                          AND m.member OPERATOR(pg_catalog.=) pg_catalog.to_regrole(link[2])) THEN
+            BEGIN
+                EXECUTE pg_catalog.format('GRANT %I TO %I', link[1], link[2]);
+            EXCEPTION WHEN unique_violation THEN
+                NULL;
+            END;
+        END IF;
+    END LOOP;
+END
+$roles$;
+
+-- Allow the sidecar to set queen.actor, because it authenticates its users, and the audit log must contain their names.
+DO $actor$
+BEGIN
+    IF NOT pg_catalog.has_parameter_privilege('queen_sidecar', 'queen.actor', 'SET') THEN
+        GRANT SET ON PARAMETER queen.actor TO queen_sidecar;
+    END IF;
+EXCEPTION WHEN unique_violation OR internal_error THEN
+    NULL;   -- Another database has just granted it.
+END
+$actor$;
+
+-- Warn of publications FOR ALL TABLES, because they include the tables of the extension.
+DO $publication$
+DECLARE
+    publication text;
+BEGIN
+    SELECT p.pubname INTO publication FROM pg_catalog.pg_publication p WHERE p.puballtables LIMIT 1;
+    IF publication IS NOT NULL THEN
+        RAISE WARNING 'publication "%" is FOR ALL TABLES and publishes the tables of schema queen', publication
+              USING DETAIL = 'After the first push, subscribers without the extension stop replicating all tables.',
+                    HINT = 'Run CREATE EXTENSION queen on each subscriber before the first push, or publish FOR TABLES IN SCHEMA without schema queen.';
+    END IF;
+END
+$publication$;
+
+COMMENT ON SCHEMA queen IS
+'queen, a message broker: queues with ordered partitions, consumer groups, leases and dead letters. SELECT queen.help() lists all functions.';
+REVOKE ALL ON SCHEMA queen FROM PUBLIC;
+
+-- 10-types.sql
+
+-- The row types that the SQL functions return. Programs depend on the names and the order of columns, so add new
+-- columns at the end.
+
+CREATE TYPE queen.push_result AS (
+    index          int,
+    message_id     uuid,
+    transaction_id text,
+    queue          text,
+    partition_id   uuid,
+    status         text,
+    "offset"       bigint
+);
+COMMENT ON TYPE queen.push_result IS 'The result of pushing one message. Results are in the order of the call.';
+COMMENT ON COLUMN queen.push_result.index IS 'Position in the call, from 0.';
+COMMENT ON COLUMN queen.push_result.message_id IS 'Id of the message (UUIDv7). For a duplicate, the id of the message that is already stored.';
+COMMENT ON COLUMN queen.push_result.transaction_id IS 'Id for finding duplicates: the given one or, if none was given, the message id.';
+COMMENT ON COLUMN queen.push_result.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.push_result.partition_id IS 'Id of the partition. NULL if the message is stored only at commit, or later.';
+COMMENT ON COLUMN queen.push_result.status IS 'queued: the message is stored, or will be at commit. duplicate: the partition already has a message with this transaction id, so nothing is stored. scheduled: the message will be stored later. rescheduled: the same, and it has replaced the message that was scheduled with this timer_key.';
+COMMENT ON COLUMN queen.push_result."offset" IS 'Offset in the partition, from 0. NULL if the message is stored only at commit, or later.';
+
+CREATE TYPE queen.message AS (
+    queue            text,
+    partition        text,
+    partition_id     uuid,
+    "offset"         bigint,
+    message_id       uuid,
+    transaction_id   text,
+    payload          jsonb,
+    payload_text     text,
+    headers          jsonb,
+    trace_id         uuid,
+    producer         text,
+    created_at       timestamptz,
+    lease_id         uuid,
+    consumer_group   text,
+    delivery_attempt int,
+    failures         int,
+    deferrals        int
+);
+COMMENT ON TYPE queen.message IS 'A message that a pop has delivered.';
+COMMENT ON COLUMN queen.message.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.message.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.message.partition_id IS 'Id of the partition. Pass it to ack.';
+COMMENT ON COLUMN queen.message."offset" IS 'Offset in the partition, from 0.';
+COMMENT ON COLUMN queen.message.message_id IS 'Id of the message (UUIDv7).';
+COMMENT ON COLUMN queen.message.transaction_id IS 'Id for finding duplicates. Pass it to ack.';
+COMMENT ON COLUMN queen.message.payload IS 'The payload. NULL if jsonb cannot represent it (escaped NUL characters); payload_text always has it.';
+COMMENT ON COLUMN queen.message.payload_text IS 'The payload exactly as pushed, with the same key order, number format and white space.';
+COMMENT ON COLUMN queen.message.headers IS 'The headers from the producer, or NULL.';
+COMMENT ON COLUMN queen.message.trace_id IS 'The trace id from the producer, or NULL.';
+COMMENT ON COLUMN queen.message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
+COMMENT ON COLUMN queen.message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
+COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop. NULL with auto_ack.';
+COMMENT ON COLUMN queen.message.consumer_group IS 'The consumer group that received the message. __QUEUE_MODE__ is the group of consumers that name none.';
+COMMENT ON COLUMN queen.message.delivery_attempt IS 'How often the first message of the batch has been delivered to the group, including this time.';
+COMMENT ON COLUMN queen.message.failures IS 'How often consumers of the group have reported that the message failed.';
+COMMENT ON COLUMN queen.message.deferrals IS 'How often consumers of the group have given the message back with the status retry. 0 in ordered partitions.';
+
+CREATE TYPE queen.ack_result AS (
+    index          int,
+    transaction_id text,
+    success        boolean,
+    error          text,
+    lease_released boolean,
+    dlq            boolean,
+    dropped        boolean,
+    noop           boolean,
+    settled        bigint
+);
+COMMENT ON TYPE queen.ack_result IS 'The result of acknowledging one message. Results are in the order of the call.';
+COMMENT ON COLUMN queen.ack_result.index IS 'Position in the call, from 0.';
+COMMENT ON COLUMN queen.ack_result.transaction_id IS 'Transaction id of the message, as given.';
+COMMENT ON COLUMN queen.ack_result.success IS 'Whether the acknowledgment was accepted. Check only this column.';
+COMMENT ON COLUMN queen.ack_result.error IS 'Why the acknowledgment was refused. NULL on success.';
+COMMENT ON COLUMN queen.ack_result.lease_released IS 'Whether this acknowledgment ended the lease.';
+COMMENT ON COLUMN queen.ack_result.dlq IS 'Whether the message became a dead letter.';
+COMMENT ON COLUMN queen.ack_result.dropped IS 'Whether the message was dropped without a dead letter, because its retries are used up and dead-lettering is off.';
+COMMENT ON COLUMN queen.ack_result.noop IS 'Whether the message was already settled.';
+COMMENT ON COLUMN queen.ack_result.settled IS 'How many messages this acknowledgment settled: its own and the unsettled ones before it in the partition.';
+
+CREATE TYPE queen.dead_letter AS (
+    id              uuid,
+    queue           text,
+    partition       text,
+    partition_id    uuid,
+    consumer_group  text,
+    "offset"        bigint,
+    message_id      uuid,
+    transaction_id  text,
+    payload         jsonb,
+    payload_text    text,
+    headers         jsonb,
+    trace_id        uuid,
+    producer        text,
+    error           text,
+    reason          text,
+    retry_count     int,
+    enqueued_at     timestamptz,
+    first_failed_at timestamptz,
+    failed_at       timestamptz,
+    is_encrypted    boolean,
+    failure_class   text,
+    error_code      text,
+    fingerprint     text,
+    payload_hash    text,
+    attempts        int,
+    retry_policy    jsonb,
+    traceparent     text,
+    redaction       text,
+    status          text,
+    hops            int,
+    page_cursor     text
+);
+COMMENT ON TYPE queen.dead_letter IS 'A dead letter: the copy of a message that a consumer group could not process. It does not depend on retention.';
+COMMENT ON COLUMN queen.dead_letter.id IS 'Id of the dead letter. Pass it to dlq_move_v1 and dlq_delete_row.';
+COMMENT ON COLUMN queen.dead_letter.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.dead_letter.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.dead_letter.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.dead_letter.consumer_group IS 'The consumer group that could not process the message.';
+COMMENT ON COLUMN queen.dead_letter."offset" IS 'Offset of the message in its partition.';
+COMMENT ON COLUMN queen.dead_letter.message_id IS 'Id of the message.';
+COMMENT ON COLUMN queen.dead_letter.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.dead_letter.payload IS 'The payload. NULL if jsonb cannot represent it; payload_text always has it.';
+COMMENT ON COLUMN queen.dead_letter.payload_text IS 'The payload exactly as pushed. If it cannot be decrypted, the stored text.';
+COMMENT ON COLUMN queen.dead_letter.headers IS 'The headers from the producer, or NULL.';
+COMMENT ON COLUMN queen.dead_letter.trace_id IS 'The trace id from the producer, or NULL.';
+COMMENT ON COLUMN queen.dead_letter.producer IS 'Name of the producer, if it was authenticated, or NULL.';
+COMMENT ON COLUMN queen.dead_letter.error IS 'The error text of the last failure, cut at 4 KiB, or NULL.';
+COMMENT ON COLUMN queen.dead_letter.reason IS 'Why the message became a dead letter: the reason from the consumer or, without one, from queen, such as retries_exhausted.';
+COMMENT ON COLUMN queen.dead_letter.retry_count IS 'Number of counted failures before the last one.';
+COMMENT ON COLUMN queen.dead_letter.enqueued_at IS 'When the message was stored in its queue.';
+COMMENT ON COLUMN queen.dead_letter.first_failed_at IS 'When the message first failed, as far as known.';
+COMMENT ON COLUMN queen.dead_letter.failed_at IS 'When the message became a dead letter.';
+COMMENT ON COLUMN queen.dead_letter.is_encrypted IS 'Whether the payload is stored encrypted.';
+COMMENT ON COLUMN queen.dead_letter.failure_class IS 'transient, permanent, poison, malformed, expired, policy or unknown. From the consumer, the reason or the queue option deadLetterRules, in this order.';
+COMMENT ON COLUMN queen.dead_letter.error_code IS 'A stable code for the failure, from the same source as the class. Empty if there is none.';
+COMMENT ON COLUMN queen.dead_letter.fingerprint IS 'Hash of the code and the error text without numbers, ids and quoted text. Equal failures have equal fingerprints.';
+COMMENT ON COLUMN queen.dead_letter.payload_hash IS 'SHA-256 of the payload as pushed. If the payload is redacted or encrypted, HMAC-SHA-256 with a key derived from the first encryption key; NULL without a key.';
+COMMENT ON COLUMN queen.dead_letter.attempts IS 'How often the message was delivered to the consumer group.';
+COMMENT ON COLUMN queen.dead_letter.retry_policy IS 'The queue''s options about retries at the time of the failure.';
+COMMENT ON COLUMN queen.dead_letter.traceparent IS 'The header traceparent (W3C Trace Context), or NULL.';
+COMMENT ON COLUMN queen.dead_letter.redaction IS 'none: stored as pushed. redacted: only the values in redactionAllow are kept, and credentials are removed from the error and the headers. encrypted: the payload is stored encrypted, error and headers as for redacted.';
+COMMENT ON COLUMN queen.dead_letter.status IS 'pending, approved, replayed or discarded.';
+COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been replayed before it failed.';
+COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
+
+CREATE TYPE queen.dlq_stat AS (
+    queue                text,
+    consumer_group       text,
+    pending              bigint,
+    approved             bigint,
+    replayed             bigint,
+    discarded            bigint,
+    oldest_pending_at    timestamptz,
+    oldest_pending_seconds double precision,
+    arrivals_per_minute  double precision,
+    net_per_minute       double precision,
+    exhaustion_rate      double precision,
+    top_fingerprints     jsonb,
+    replays_ok           bigint,
+    replays_failed_again bigint,
+    owner                text,
+    runbook              text,
+    severity             text
+);
+COMMENT ON TYPE queen.dlq_stat IS 'Numbers about the dead letters of one consumer group in one queue.';
+COMMENT ON COLUMN queen.dlq_stat.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.dlq_stat.consumer_group IS 'The consumer group that could not process the messages.';
+COMMENT ON COLUMN queen.dlq_stat.pending IS 'Dead letters that are neither approved, replayed nor discarded.';
+COMMENT ON COLUMN queen.dlq_stat.approved IS 'Dead letters that are approved for a replay.';
+COMMENT ON COLUMN queen.dlq_stat.replayed IS 'Dead letters whose message was replayed.';
+COMMENT ON COLUMN queen.dlq_stat.discarded IS 'Dead letters that were discarded.';
+COMMENT ON COLUMN queen.dlq_stat.oldest_pending_at IS 'When the oldest pending or approved dead letter was created. NULL if there is none.';
+COMMENT ON COLUMN queen.dlq_stat.oldest_pending_seconds IS 'Age of the oldest pending or approved dead letter in seconds. 0 if there is none.';
+COMMENT ON COLUMN queen.dlq_stat.arrivals_per_minute IS 'New dead letters per minute, over the last window_minutes full minutes and the current one.';
+COMMENT ON COLUMN queen.dlq_stat.net_per_minute IS 'Change of the number of pending and approved dead letters per minute, over the same time. Negative if it falls.';
+COMMENT ON COLUMN queen.dlq_stat.exhaustion_rate IS 'Share of the new dead letters, over the same time, whose retries were used up: 0 to 1. NULL if there were none.';
+COMMENT ON COLUMN queen.dlq_stat.top_fingerprints IS 'The five most frequent failures among pending and approved dead letters, as an array of {fingerprint, class, code, count}.';
+COMMENT ON COLUMN queen.dlq_stat.replays_ok IS 'Replayed dead letters, minus replays_failed_again. At least 0.';
+COMMENT ON COLUMN queen.dlq_stat.replays_failed_again IS 'How often a replayed message has become a dead letter again.';
+COMMENT ON COLUMN queen.dlq_stat.owner IS 'The queue option owner.';
+COMMENT ON COLUMN queen.dlq_stat.runbook IS 'The queue option runbook.';
+COMMENT ON COLUMN queen.dlq_stat.severity IS 'The queue option severity.';
+
+CREATE TYPE queen.dlq_failure AS (
+    queue           text,
+    consumer_group  text,
+    failure_class   text,
+    error_code      text,
+    fingerprint     text,
+    error           text,
+    pending         bigint,
+    approved        bigint,
+    replayed        bigint,
+    discarded       bigint,
+    first_failed_at timestamptz,
+    last_failed_at  timestamptz,
+    last_hour       bigint[],
+    newest_id       uuid,
+    owner           text,
+    runbook         text,
+    total_failures  bigint,
+    total_messages  bigint,
+    page_cursor     text,
+    note            text,
+    noted_by        text,
+    noted_at        timestamptz
+);
+COMMENT ON TYPE queen.dlq_failure IS 'The dead letters of one consumer group in one queue that have the same failure.';
+COMMENT ON COLUMN queen.dlq_failure.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.dlq_failure.consumer_group IS 'The consumer group that could not process the messages.';
+COMMENT ON COLUMN queen.dlq_failure.failure_class IS 'Class of the failure.';
+COMMENT ON COLUMN queen.dlq_failure.error_code IS 'Code of the failure. Empty if there is none.';
+COMMENT ON COLUMN queen.dlq_failure.fingerprint IS 'Failures with the same cause have the same fingerprint.';
+COMMENT ON COLUMN queen.dlq_failure.error IS 'The first 500 characters of the newest error.';
+COMMENT ON COLUMN queen.dlq_failure.pending IS 'Dead letters that are neither approved, replayed nor discarded.';
+COMMENT ON COLUMN queen.dlq_failure.approved IS 'Dead letters that are approved for a replay.';
+COMMENT ON COLUMN queen.dlq_failure.replayed IS 'Dead letters whose message was replayed.';
+COMMENT ON COLUMN queen.dlq_failure.discarded IS 'Dead letters that were discarded.';
+COMMENT ON COLUMN queen.dlq_failure.first_failed_at IS 'When the oldest of the selected dead letters was created.';
+COMMENT ON COLUMN queen.dlq_failure.last_failed_at IS 'When the newest of the selected dead letters was created.';
+COMMENT ON COLUMN queen.dlq_failure.last_hour IS 'New dead letters in each of the last 60 minutes, the oldest minute first.';
+COMMENT ON COLUMN queen.dlq_failure.newest_id IS 'Id of the newest of the selected dead letters.';
+COMMENT ON COLUMN queen.dlq_failure.owner IS 'The queue option owner.';
+COMMENT ON COLUMN queen.dlq_failure.runbook IS 'The queue option runbook.';
+COMMENT ON COLUMN queen.dlq_failure.total_failures IS 'Number of failures on all pages.';
+COMMENT ON COLUMN queen.dlq_failure.total_messages IS 'Number of selected dead letters on all pages.';
+COMMENT ON COLUMN queen.dlq_failure.page_cursor IS 'Position of this failure. Pass it to dlq_failures as after to get the next page.';
+COMMENT ON COLUMN queen.dlq_failure.note IS 'The newest note about the failure, from dlq_note. This and the next columns are NULL if there is none.';
+COMMENT ON COLUMN queen.dlq_failure.noted_by IS 'Who wrote the note.';
+COMMENT ON COLUMN queen.dlq_failure.noted_at IS 'When the note was written.';
+
+CREATE TYPE queen.stored_message AS (
+    queue          text,
+    partition      text,
+    partition_id   uuid,
+    "offset"       bigint,
+    message_id     uuid,
+    transaction_id text,
+    payload        jsonb,
+    payload_text   text,
+    headers        jsonb,
+    trace_id       uuid,
+    producer       text,
+    created_at     timestamptz,
+    status         text,
+    is_encrypted   boolean,
+    segment_offset bigint,
+    payload_bytes  bigint,
+    is_redacted    boolean,
+    page_cursor    text
+);
+COMMENT ON TYPE queen.stored_message IS 'A stored message, read without consuming it.';
+COMMENT ON COLUMN queen.stored_message.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.stored_message.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.stored_message.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.stored_message."offset" IS 'Offset in the partition, from 0.';
+COMMENT ON COLUMN queen.stored_message.message_id IS 'Id of the message (UUIDv7).';
+COMMENT ON COLUMN queen.stored_message.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.stored_message.payload IS 'The payload. NULL if jsonb cannot represent it; payload_text always has it.';
+COMMENT ON COLUMN queen.stored_message.payload_text IS 'The payload exactly as pushed. If it cannot be decrypted, the stored text.';
+COMMENT ON COLUMN queen.stored_message.headers IS 'The headers from the producer, or NULL.';
+COMMENT ON COLUMN queen.stored_message.trace_id IS 'The trace id from the producer, or NULL.';
+COMMENT ON COLUMN queen.stored_message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
+COMMENT ON COLUMN queen.stored_message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
+COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter.';
+COMMENT ON COLUMN queen.stored_message.is_encrypted IS 'Whether the payload is stored encrypted.';
+COMMENT ON COLUMN queen.stored_message.segment_offset IS 'Offset of the first message that was stored together with this one.';
+COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text in bytes, even if payload_text is NULL because the payloads would be too long together.';
+COMMENT ON COLUMN queen.stored_message.is_redacted IS 'Whether values of the payload and headers are replaced by "[REDACTED]".';
+COMMENT ON COLUMN queen.stored_message.page_cursor IS 'Position of this message. Pass it to messages or search_messages as after to get the messages after this one.';
+
+CREATE TYPE queen.trace_event AS (
+    id             uuid,
+    queue          text,
+    partition      text,
+    partition_id   uuid,
+    transaction_id text,
+    consumer_group text,
+    event_type     text,
+    data           json,
+    trace_names    text[],
+    created_at     timestamptz
+);
+COMMENT ON TYPE queen.trace_event IS 'An event that a consumer recorded about a message with record_trace.';
+COMMENT ON COLUMN queen.trace_event.id IS 'Id of the event (UUIDv7).';
+COMMENT ON COLUMN queen.trace_event.queue IS 'Queue of the message. It may have been dropped since.';
+COMMENT ON COLUMN queen.trace_event.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.trace_event.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.trace_event.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.trace_event.consumer_group IS 'The consumer group that recorded the event.';
+COMMENT ON COLUMN queen.trace_event.event_type IS 'Kind of the event, chosen by the consumer.';
+COMMENT ON COLUMN queen.trace_event.data IS 'Data of the event, exactly as recorded.';
+COMMENT ON COLUMN queen.trace_event.trace_names IS 'Names for finding the event together with those of other messages.';
+COMMENT ON COLUMN queen.trace_event.created_at IS 'When the event was recorded.';
+
+CREATE TYPE queen.dlq_audit_event AS (
+    seq            bigint,
+    at             timestamptz,
+    actor          text,
+    action         text,
+    dlq_id         uuid,
+    plan_id        uuid,
+    queue          text,
+    consumer_group text,
+    detail         jsonb,
+    login          text
+);
+COMMENT ON TYPE queen.dlq_audit_event IS 'An entry of the audit log of dead letters.';
+COMMENT ON COLUMN queen.dlq_audit_event.seq IS 'Number of the entry. Later entries have higher numbers.';
+COMMENT ON COLUMN queen.dlq_audit_event.at IS 'When it happened.';
+COMMENT ON COLUMN queen.dlq_audit_event.actor IS 'Who did it: the result of queen.actor() at that time.';
+COMMENT ON COLUMN queen.dlq_audit_event.action IS 'What was done, in one word.';
+COMMENT ON COLUMN queen.dlq_audit_event.dlq_id IS 'Id of the dead letter, or NULL.';
+COMMENT ON COLUMN queen.dlq_audit_event.plan_id IS 'Id of the replay plan, or NULL.';
+COMMENT ON COLUMN queen.dlq_audit_event.queue IS 'Queue of the dead letter, or NULL.';
+COMMENT ON COLUMN queen.dlq_audit_event.consumer_group IS 'Consumer group of the dead letter, or NULL.';
+COMMENT ON COLUMN queen.dlq_audit_event.detail IS 'Further facts, such as reason, ids and counts. Never payloads.';
+COMMENT ON COLUMN queen.dlq_audit_event.login IS 'Login of the database session. For requests over HTTP, it is the login of the sidecar (queen''s HTTP server).';
+
+CREATE TYPE queen.replay_ancestor AS (
+    hops           int,
+    message_id     uuid,
+    transaction_id text,
+    parent_id      uuid,
+    dlq_id         uuid,
+    consumer_group text,
+    queue          text,
+    partition      text,
+    action         text,
+    actor          text,
+    plan_id        uuid,
+    at             timestamptz
+);
+COMMENT ON TYPE queen.replay_ancestor IS 'One message in a chain of replays.';
+COMMENT ON COLUMN queen.replay_ancestor.hops IS 'Number of replays from the original to this message. 0 for the original.';
+COMMENT ON COLUMN queen.replay_ancestor.message_id IS 'Id of the message.';
+COMMENT ON COLUMN queen.replay_ancestor.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.replay_ancestor.parent_id IS 'Id of the message that was replayed. For the original, this and the following columns are NULL.';
+COMMENT ON COLUMN queen.replay_ancestor.dlq_id IS 'Id of the dead letter that was replayed.';
+COMMENT ON COLUMN queen.replay_ancestor.consumer_group IS 'The consumer group of that dead letter.';
+COMMENT ON COLUMN queen.replay_ancestor.queue IS 'Queue that the message was replayed to.';
+COMMENT ON COLUMN queen.replay_ancestor.partition IS 'Partition that the message was replayed to.';
+COMMENT ON COLUMN queen.replay_ancestor.action IS 'How it was replayed: replay_moved (by a plan), moved (by dlq_move_v1) or repaired (by dlq_repair).';
+COMMENT ON COLUMN queen.replay_ancestor.actor IS 'Who replayed it.';
+COMMENT ON COLUMN queen.replay_ancestor.plan_id IS 'Id of the replay plan, or NULL.';
+COMMENT ON COLUMN queen.replay_ancestor.at IS 'When it was replayed.';
+
+CREATE TYPE queen.replay_record AS (
+    n               int,
+    dlq_id          uuid,
+    queue           text,
+    partition       text,
+    consumer_group  text,
+    transaction_id  text,
+    state           text,
+    is_canary       boolean,
+    moved_at        timestamptz,
+    error           text,
+    to_queue        text,
+    to_partition    text,
+    to_partition_id uuid,
+    to_offset       bigint,
+    progress        text,
+    failed_again_as uuid
+);
+COMMENT ON TYPE queen.replay_record IS 'A dead letter in a replay plan, and what happened to its message.';
+COMMENT ON COLUMN queen.replay_record.n IS 'Position in the plan, from 0.';
+COMMENT ON COLUMN queen.replay_record.dlq_id IS 'Id of the dead letter.';
+COMMENT ON COLUMN queen.replay_record.queue IS 'Queue of the dead letter. This and the next column are NULL if the dead letter no longer exists.';
+COMMENT ON COLUMN queen.replay_record.partition IS 'Partition of the dead letter.';
+COMMENT ON COLUMN queen.replay_record.consumer_group IS 'The consumer group that could not process the message.';
+COMMENT ON COLUMN queen.replay_record.transaction_id IS 'Transaction id of the original message. NULL if the dead letter no longer exists and its message was not replayed.';
+COMMENT ON COLUMN queen.replay_record.state IS 'planned, moved, duplicate, failed, gone or refused.';
+COMMENT ON COLUMN queen.replay_record.is_canary IS 'Whether the dead letter belongs to the canary.';
+COMMENT ON COLUMN queen.replay_record.moved_at IS 'When the plan handled the dead letter. NULL before that.';
+COMMENT ON COLUMN queen.replay_record.error IS 'Why the message could not be replayed, or NULL.';
+COMMENT ON COLUMN queen.replay_record.to_queue IS 'Queue of the new message. This and the next three columns are NULL if there is no new message.';
+COMMENT ON COLUMN queen.replay_record.to_partition IS 'Partition of the new message.';
+COMMENT ON COLUMN queen.replay_record.to_partition_id IS 'Id of that partition.';
+COMMENT ON COLUMN queen.replay_record.to_offset IS 'Offset of the new message.';
+COMMENT ON COLUMN queen.replay_record.progress IS 'What the consumer group has done with the new message: waiting, in_progress, processed or failed_again. unknown if the group does not read that queue, or if the queue or the message was removed. NULL if there is no new message.';
+COMMENT ON COLUMN queen.replay_record.failed_again_as IS 'Id of the new dead letter if the new message has failed again. NULL if it was deleted.';
+
+CREATE TYPE queen.frame AS (
+    frame_index    int,
+    message_id     uuid,
+    transaction_id text,
+    payload        jsonb,
+    payload_text   text,
+    headers        jsonb,
+    trace_id       uuid,
+    producer       text,
+    created_at     timestamptz,
+    is_encrypted   boolean
+);
+COMMENT ON TYPE queen.frame IS 'One message of a decoded segment.';
+COMMENT ON COLUMN queen.frame.frame_index IS 'Position in the segment, from 0.';
+COMMENT ON COLUMN queen.frame.message_id IS 'Id of the message (UUIDv7).';
+COMMENT ON COLUMN queen.frame.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.frame.payload IS 'The payload. NULL if jsonb cannot represent it; payload_text always has it.';
+COMMENT ON COLUMN queen.frame.payload_text IS 'The payload exactly as pushed. If it cannot be decrypted, the stored text.';
+COMMENT ON COLUMN queen.frame.headers IS 'The headers from the producer, or NULL.';
+COMMENT ON COLUMN queen.frame.trace_id IS 'The trace id from the producer, or NULL.';
+COMMENT ON COLUMN queen.frame.producer IS 'Name of the producer, if it was authenticated, or NULL.';
+COMMENT ON COLUMN queen.frame.created_at IS 'When the message was stored, if its own time is recorded. NULL if it has the time of the segment.';
+COMMENT ON COLUMN queen.frame.is_encrypted IS 'Whether the payload is stored encrypted.';
+
+-- 20-tables.sql
+
+-- The tables of the extension. Only the owner of the extension may access these tables directly. All other roles use
+-- the functions and views.
+--
+--   queue ──< partition ──< segment            stored messages, one row for those that were stored together
+--     │           └───────< transaction_id     offsets of messages with an explicit transaction id
+--     └──< subscription ──< cursor             position and lease of a consumer group in a partition
+--                    ├────< parallel_cursor    position of a consumer group in a parallel partition
+--                    ├────< delivery           its received messages there, until they are settled
+--                    └────< ready              delivery hints: partitions where a group may find messages, and when
+--   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
+--   dlq_event                                  audit log of actions on dead letters and consumer groups
+--   replay_plan ──< replay_item                which dead letters are replayed, and the progress
+--   processed_message                          messages that consumers have processed (process_once)
+--   timer                                      messages that are stored later
+--   count_history                              message counts of the past, for charts
+--   trace ──< trace_name                       events that consumers recorded about messages; they outlive the queue
+--
+-- Rows of segment and ready are inserted and deleted, but never updated. Rows of cursor are updated in place, and
+-- replaced by new rows when their page is full. Queries find the newest row first, by a backward index scan, so that
+-- they are fast even if an old snapshot keeps vacuum from removing dead rows. Names are compared by bytes (COLLATE "C")
+-- and never used as identifiers.
+
+CREATE TABLE queen.queue (
+    qid        bigint GENERATED BY DEFAULT AS IDENTITY CONSTRAINT queue_pkey PRIMARY KEY,
+    tenant     uuid NOT NULL,
+    name       text COLLATE "C" NOT NULL,
+    created_at timestamptz NOT NULL,
+    options    text NOT NULL,              -- all options with their values, as a JSON object
+    CONSTRAINT queue_tenant_name_key UNIQUE (tenant, name)
+) USING heap;
+
+-- A partition of a queue. A transaction that stores messages locks this row until it ends, but does not change the row.
+CREATE TABLE queen.partition (
+    pid          bigint GENERATED BY DEFAULT AS IDENTITY CONSTRAINT partition_pkey PRIMARY KEY,
+    qid          bigint NOT NULL,
+    name         text COLLATE "C" NOT NULL,
+    partition_id uuid NOT NULL,
+    created_at   timestamptz NOT NULL,
+    CONSTRAINT partition_qid_name_key UNIQUE (qid, name),
+    CONSTRAINT partition_partition_id_key UNIQUE (partition_id)
+) USING heap;
+CREATE INDEX partition_qid_pid_idx ON queen.partition (qid, pid);
+
+-- Stored messages. A row contains the messages with the offsets base to base + frames - 1. Rows with a higher base have
+-- a later created_at.
+CREATE TABLE queen.segment (
+    pid        bigint NOT NULL,
+    base       bigint NOT NULL,
+    frames     integer NOT NULL,
+    created_at timestamptz NOT NULL,
+    data       bytea NOT NULL,             -- format: crates/queen-core/src/segment/mod.rs
+    CONSTRAINT segment_pkey PRIMARY KEY (pid, base)
+) USING heap;
+ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
+
+-- The highest offset that retention has removed from a partition. If a partition has several rows, the highest offset
+-- is valid. A partition without a row has lost no messages.
+CREATE TABLE queen.trimmed (
+    pid  bigint NOT NULL,
+    upto bigint NOT NULL
+) USING heap;
+CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
+
+-- One row for each message whose producer has chosen a transaction id. All other messages have their message id as
+-- transaction id.
+CREATE TABLE queen.transaction_id (
+    pid       bigint NOT NULL,
+    hash      bigint NOT NULL,             -- xxh3 of the transaction id; readers confirm a match in the segment
+    at_offset bigint NOT NULL
+) USING heap;
+CREATE INDEX transaction_id_pid_hash_idx ON queen.transaction_id (pid, hash);
+
+-- A consumer group of a queue.
+CREATE TABLE queen.subscription (
+    gid        bigint GENERATED BY DEFAULT AS IDENTITY CONSTRAINT subscription_pkey PRIMARY KEY,
+    qid        bigint NOT NULL,
+    name       text COLLATE "C" NOT NULL,
+    registered boolean NOT NULL,           -- whether it has popped without naming a partition; only then it has rows in ready
+    mode       text NOT NULL,              -- all | new | timestamp
+    start_at   timestamptz NOT NULL,       -- where it starts in a partition without cursor: first segment at or after
+    created_at timestamptz NOT NULL,
+    conflation boolean NOT NULL DEFAULT false,  -- whether it receives only the newest message of each partition
+    paused_at    timestamptz,              -- NULL if it is not paused
+    pause_reason text,
+    resumed_at   timestamptz,              -- end of the last pause; earlier failures do not count towards the next one
+    CONSTRAINT subscription_qid_name_key UNIQUE (qid, name)
+) USING heap;
+
+-- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
+-- PostgreSQL updates a row in place only if no indexed column changes.
+CREATE TABLE queen.cursor (
+    gid        bigint NOT NULL,
+    pid        bigint NOT NULL,
+    seq        bigint NOT NULL,
+    committed  bigint NOT NULL,            -- last settled offset
+    retries    integer NOT NULL,           -- counted failures of the current batch
+    lease_id   uuid,                       -- lease of the offsets committed + 1 to batch_end, until expires_at
+    batch_end  bigint,
+    expires_at timestamptz,
+    deliveries bytea,                      -- how often unsettled messages were delivered (queen-core: DeliveryCounts)
+    failing_since timestamptz,             -- first counted failure of the current batch
+    not_before timestamptz,                -- end of the pause after a failure; only without a lease
+    hint_at    timestamptz,                -- due_at of the delivery hint that led the last pop here; the hint may be gone
+    indexed_lease_id uuid,                 -- lease_id, unless the id itself names this cursor; set if a pop claimed several
+    CONSTRAINT cursor_pkey PRIMARY KEY (gid, pid, seq)
+) USING heap;
+CREATE INDEX cursor_indexed_lease_id_idx ON queen.cursor (indexed_lease_id) WHERE indexed_lease_id IS NOT NULL;
+
+-- Which messages of a parallel partition a consumer group has received. If there are several rows, the row with the
+-- highest seq is valid, even if it is not committed.
+CREATE TABLE queen.parallel_cursor (
+    gid    bigint NOT NULL,
+    pid    bigint NOT NULL,
+    seq    bigint NOT NULL,
+    upto   bigint NOT NULL,                -- last received offset
+    taken  bytea,                          -- offsets of pops that may be rolled back (queen-core: parallel::Received)
+    oldest bigint NOT NULL                 -- lowest seq that taken refers to; rows below are not needed
+) USING heap;
+CREATE INDEX parallel_cursor_gid_pid_seq_idx ON queen.parallel_cursor (gid, pid, seq);
+
+-- Messages of parallel partitions that a consumer group has received, but not settled. All messages of a row have the
+-- same lease and the same counts.
+CREATE TABLE queen.delivery (
+    gid           bigint NOT NULL,
+    pid           bigint NOT NULL,
+    due_at        timestamptz NOT NULL,    -- end of the lease or pause; from then on they can be delivered again
+    first_offset  bigint NOT NULL,
+    last_offset   bigint NOT NULL,
+    lease_id      uuid,                    -- NULL if no consumer has them
+    attempts      integer NOT NULL,        -- how often they were delivered
+    failures      integer NOT NULL,
+    deferrals     integer NOT NULL,        -- how often a consumer gave them back without a failure
+    failing_since timestamptz
+) USING heap;
+CREATE INDEX delivery_gid_pid_due_at_idx ON queen.delivery (gid, pid, due_at);
+CREATE INDEX delivery_lease_id_idx ON queen.delivery (lease_id) WHERE lease_id IS NOT NULL;
+
+-- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
+-- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
+-- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
+-- which have not been checked yet.
+CREATE TABLE queen.ready (
+    gid    bigint NOT NULL,
+    due_at timestamptz NOT NULL,
+    pid    bigint NOT NULL
+) USING heap;
+CREATE INDEX ready_gid_due_at_pid_idx ON queen.ready (gid, due_at, pid);
+
+CREATE TABLE queen.dead_letter_record (
+    id              uuid CONSTRAINT dead_letter_record_pkey PRIMARY KEY,
+    tenant          uuid NOT NULL,
+    qid             bigint NOT NULL,
+    queue           text COLLATE "C" NOT NULL,
+    partition       text COLLATE "C" NOT NULL,
+    partition_id    uuid NOT NULL,
+    consumer_group  text COLLATE "C" NOT NULL,
+    at_offset       bigint NOT NULL,
+    message_id      uuid NOT NULL,
+    transaction_id  text COLLATE "C" NOT NULL,
+    payload         bytea NOT NULL,        -- encrypted if is_encrypted
+    headers         bytea,
+    trace_id        uuid,
+    producer        text,
+    error           text,
+    reason          text NOT NULL,
+    retry_count     integer NOT NULL,
+    enqueued_at     timestamptz NOT NULL,
+    first_failed_at timestamptz NOT NULL,
+    failed_at       timestamptz NOT NULL,
+    is_encrypted    boolean NOT NULL,
+    failure_class   text COLLATE "C" NOT NULL,
+    error_code      text COLLATE "C" NOT NULL,         -- '' if there is none
+    fingerprint     text COLLATE "C" NOT NULL,
+    payload_hash    text,                  -- HMAC of the payload as pushed, if it is redacted or encrypted and there is a key
+    attempts        integer NOT NULL,
+    retry_policy    text NOT NULL,         -- JSON array: retryLimit, retryBackoff, retryDelay, retryMaxDelay, retryJitter,
+                                           -- maxElapsedSeconds, maxDeliveries
+    traceparent     text,
+    redaction       text NOT NULL,         -- none | redacted | encrypted: of payload, headers, error and reason
+    status          text COLLATE "C" NOT NULL,         -- pending | approved | replayed | discarded
+    hops            integer NOT NULL,
+    transaction_hash bigint NOT NULL,      -- xxh3 of transaction_id, which may be longer than an index entry
+    kind            uuid NOT NULL,         -- hash of tenant, queue, group, class, code and fingerprint
+    -- A message has at most one dead letter for each consumer group. The key contains transaction_hash only so that the
+    -- index also finds all dead letters of a message. Columns of fixed width come first, because comparing them is
+    -- faster.
+    CONSTRAINT dead_letter_record_message_key UNIQUE (partition_id, transaction_hash, at_offset, consumer_group)
+) USING heap;
+-- Use lz4 to compress long values, if this build of PostgreSQL has it. The default, pglz, can take longer than the rest
+-- of the acknowledgment that creates the dead letter.
+DO $$
+DECLARE c text;
+BEGIN
+  FOREACH c IN ARRAY ARRAY['payload', 'headers', 'error'] LOOP
+    EXECUTE pg_catalog.format('ALTER TABLE queen.dead_letter_record ALTER COLUMN %I SET COMPRESSION lz4', c);
+  END LOOP;
+EXCEPTION WHEN syntax_error OR feature_not_supported THEN
+  NULL;
+END $$;
+CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
+-- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
+CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
+
+-- The number of dead letters of each kind and status is the sum of n. Each change of a dead letter adds a row, so that
+-- writers never wait for each other. The code that inserts a dead letter adds the row itself, and triggers add it for
+-- updates and deletions. maintain() merges the rows, and readers merge them if there are many.
+CREATE TABLE queen.dlq_tally (
+    tenant         uuid NOT NULL,
+    queue          text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    failure_class  text COLLATE "C" NOT NULL,
+    error_code     text COLLATE "C" NOT NULL,
+    fingerprint    text COLLATE "C" NOT NULL,
+    status         text COLLATE "C" NOT NULL,
+    kind           uuid NOT NULL,
+    minute         timestamptz NOT NULL,   -- when it changed; -infinity if that is more than an hour ago
+    filed          bigint NOT NULL,        -- new dead letters
+    exhausted      bigint NOT NULL,        -- new dead letters whose retries were used up
+    n              bigint NOT NULL,        -- change of the number of dead letters
+    again          bigint NOT NULL DEFAULT 0 -- new dead letters of messages that had been replayed before
+) USING heap;
+CREATE INDEX dlq_tally_queue_idx ON queen.dlq_tally (tenant, queue);
+-- The counts of new dead letters. This table has no index, so that acknowledgments can write to it quickly. Queries of
+-- dlq_tally include its rows, because the table inherits from dlq_tally.
+CREATE TABLE queen.dlq_tally_filed () INHERITS (queen.dlq_tally) USING heap;
+
+CREATE FUNCTION queen.dlq_tally_change() RETURNS trigger
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+  IF TG_OP = 'DELETE' THEN
+    INSERT INTO queen.dlq_tally
+    SELECT o.tenant, o.queue, o.consumer_group, o.failure_class, o.error_code, o.fingerprint, o.status, o.kind,
+           date_trunc('minute', clock_timestamp()), 0, 0, -count(*)
+      FROM before o GROUP BY 1, 2, 3, 4, 5, 6, 7, 8;
+  ELSE
+    INSERT INTO queen.dlq_tally
+    SELECT c.tenant, c.queue, c.consumer_group, c.failure_class, c.error_code, c.fingerprint, c.status, c.kind,
+           date_trunc('minute', clock_timestamp()), 0, 0, sum(c.n)
+      FROM (SELECT o.tenant, o.queue, o.consumer_group, o.failure_class, o.error_code, o.fingerprint, o.status, o.kind,
+                   -1 AS n FROM before o
+             UNION ALL
+            SELECT a.tenant, a.queue, a.consumer_group, a.failure_class, a.error_code, a.fingerprint, a.status, a.kind,
+                   1 FROM after a) c
+     GROUP BY 1, 2, 3, 4, 5, 6, 7, 8 HAVING sum(c.n) <> 0;
+  END IF;
+  RETURN NULL;
+END $$;
+COMMENT ON FUNCTION queen.dlq_tally_change() IS
+'Part of the table dead_letter_record: counts updated and deleted dead letters. A trigger function, not to be called.
+Example: UPDATE queen.dead_letter_record SET status = ''approved'' WHERE false;';
+REVOKE ALL ON FUNCTION queen.dlq_tally_change() FROM PUBLIC;
+-- There is no trigger for inserts, because the code that inserts a dead letter also writes its count. A trigger would
+-- count dead letters twice when a dump is restored.
+CREATE TRIGGER dlq_tally_update AFTER UPDATE ON queen.dead_letter_record
+    REFERENCING OLD TABLE AS before NEW TABLE AS after
+    FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_tally_change();
+CREATE TRIGGER dlq_tally_delete AFTER DELETE ON queen.dead_letter_record
+    REFERENCING OLD TABLE AS before
+    FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_tally_change();
+
+-- The audit log of actions on dead letters and consumer groups. A trigger refuses to change or delete its rows
+-- (dlq_event_refuse.sql).
+CREATE TABLE queen.dlq_event (
+    seq            bigint GENERATED ALWAYS AS IDENTITY CONSTRAINT dlq_event_pkey PRIMARY KEY,
+    at             timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
+    tenant         uuid NOT NULL,
+    actor          text NOT NULL,
+    action         text NOT NULL,
+    dlq_id         uuid,
+    plan_id        uuid,
+    queue          text COLLATE "C",
+    consumer_group text COLLATE "C",
+    detail         jsonb NOT NULL,
+    login          text NOT NULL DEFAULT session_user  -- recorded too, because the sidecar can set any actor
+) USING heap;
+CREATE INDEX dlq_event_tenant_idx ON queen.dlq_event (tenant, seq);
+CREATE INDEX dlq_event_queue_idx ON queen.dlq_event (tenant, queue, seq);
+CREATE INDEX dlq_event_plan_id_idx ON queen.dlq_event (plan_id, seq) WHERE plan_id IS NOT NULL;
+CREATE INDEX dlq_event_dlq_id_idx ON queen.dlq_event (dlq_id, seq) WHERE dlq_id IS NOT NULL;
+-- An index of all decisions. It does not contain the rows for single dead letters that a replay plan or a discard by
+-- filter has handled.
+CREATE INDEX dlq_event_decision_idx ON queen.dlq_event (tenant, seq)
+    WHERE dlq_id IS NULL OR plan_id IS NULL AND NOT detail ? 'filter';
+CREATE INDEX dlq_event_step_idx ON queen.dlq_event (plan_id, seq) WHERE plan_id IS NOT NULL AND dlq_id IS NULL;
+-- With this index, the function dlq_failures finds the newest note of a failure.
+CREATE INDEX dlq_event_note_idx ON queen.dlq_event (tenant, queue, consumer_group, (detail ->> 'fingerprint'), seq)
+    WHERE action = 'failure_noted';
+-- With these indexes, the function dlq_ancestry finds both the original and the replays of a message.
+CREATE INDEX dlq_event_message_id_idx ON queen.dlq_event ((detail ->> 'messageId'))
+    WHERE detail ? 'messageId';
+CREATE INDEX dlq_event_original_idx ON queen.dlq_event ((detail ->> 'originalMessageId'))
+    WHERE detail ? 'messageId';
+
+-- A plan to replay dead letters. Sessions that run the plan lock its row.
+CREATE TABLE queen.replay_plan (
+    plan_id       uuid CONSTRAINT replay_plan_pkey PRIMARY KEY,
+    tenant        uuid NOT NULL,
+    state         text NOT NULL,           -- planned | approved | running | paused | canary_done | done | cancelled | expired
+    phase         text NOT NULL,           -- canary | rest
+    -- The columns that describe what the plan does. The digest is computed from them and the ids of the dead letters.
+    reason        text NOT NULL,
+    remediation   text NOT NULL,
+    selection     jsonb NOT NULL,
+    queue         text COLLATE "C",        -- of its dead letters, for the audit log; NULL if they are from several
+    to_queue      text COLLATE "C",
+    to_partition  text COLLATE "C",
+    rate          numeric NOT NULL,        -- messages per second
+    canary        integer NOT NULL,
+    auto_widen    boolean NOT NULL,
+    max_records   integer NOT NULL,
+    expires_at    timestamptz NOT NULL,
+    digest        text NOT NULL,
+    needs_approval boolean NOT NULL,
+    repair_hash   text,                    -- SHA-256 of the payload that dlq_repair may push; NULL for the original payloads
+    planned_by    text NOT NULL,
+    planned_at    timestamptz NOT NULL,
+    approved_by   text,
+    approved_at   timestamptz,
+    approval_note text,
+    approved_digest text,
+    started_by    text,
+    started_at    timestamptz,
+    ended_at      timestamptz,
+    -- The columns that describe the progress of the plan. next_n is the sum of moved, duplicate, failed, gone and
+    -- refused.
+    planned       integer NOT NULL,
+    next_n        integer NOT NULL DEFAULT 0,
+    moved         integer NOT NULL DEFAULT 0,
+    duplicate     integer NOT NULL DEFAULT 0,
+    failed        integer NOT NULL DEFAULT 0,
+    gone          integer NOT NULL DEFAULT 0,
+    refused       integer NOT NULL DEFAULT 0,
+    -- The columns that limit the rate of the plan: the time for the next message, the earliest time for the next batch,
+    -- and the batches of the last second.
+    due_at        timestamptz,
+    next_at       timestamptz,
+    recent_at     timestamptz[] NOT NULL DEFAULT '{}',
+    recent_n      integer[] NOT NULL DEFAULT '{}'
+) USING heap WITH (fillfactor = 50);
+CREATE INDEX replay_plan_tenant_idx ON queen.replay_plan (tenant, planned_at);
+CREATE INDEX replay_plan_live_idx ON queen.replay_plan (expires_at)
+    WHERE state IN ('planned', 'approved', 'running', 'paused', 'canary_done');
+
+-- The dead letters of a replay plan, in the order in which they are replayed.
+CREATE TABLE queen.replay_item (
+    plan_id         uuid NOT NULL,
+    n               integer NOT NULL,      -- position, from 0
+    dlq_id          uuid NOT NULL,
+    consumer_group  text COLLATE "C" NOT NULL,
+    state           text NOT NULL DEFAULT 'planned',    -- planned | moved | duplicate | failed | gone | refused
+    message_id      uuid,                  -- the new message
+    to_partition_id uuid,
+    at_offset       bigint,
+    error           text,
+    done_at         timestamptz,
+    failed_again    boolean NOT NULL DEFAULT false,     -- the new message became a dead letter, which has been deleted
+    CONSTRAINT replay_item_pkey PRIMARY KEY (plan_id, n)
+) USING heap WITH (fillfactor = 80);
+CREATE INDEX replay_item_dlq_id_idx ON queen.replay_item (dlq_id);
+
+-- The messages for which the function process_once has returned true.
+CREATE TABLE queen.processed_message (
+    tenant     uuid NOT NULL,
+    consumer   text COLLATE "C" NOT NULL,
+    message_id uuid NOT NULL,
+    at         timestamptz NOT NULL DEFAULT pg_catalog.now(),
+    CONSTRAINT processed_message_pkey PRIMARY KEY (tenant, consumer, message_id)
+) USING heap;
+CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
+
+-- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
+CREATE TABLE queen.timer (
+    tenant         uuid NOT NULL,
+    queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
+    timer_key      text COLLATE "C" NOT NULL,          -- the message id if the producer has chosen no key
+    partition      text COLLATE "C" NOT NULL,
+    deliver_at     timestamptz NOT NULL,
+    due_at         timestamptz NOT NULL,   -- when queen next tries to store the message: deliver_at, or later after a failure
+    message_id     uuid NOT NULL,
+    transaction_id text,                   -- NULL means the message id
+    payload        text NOT NULL,          -- JSON, encrypted if is_encrypted
+    is_encrypted   boolean NOT NULL,
+    headers        text,
+    trace_id       uuid,
+    producer       text,
+    is_from_http   boolean NOT NULL,       -- whether a queue that the message creates gets the defaults of the HTTP API
+    last_error     text,                   -- why the last attempt to store the message failed
+    created_at     timestamptz NOT NULL,
+    updated_at     timestamptz NOT NULL,   -- when the message was last replaced
+    CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
+) USING heap;
+CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
+
+-- The progress of automatic maintenance. The table has one row, which a dump does not contain.
+CREATE TABLE queen.maintenance_progress (
+    qid        bigint NOT NULL DEFAULT 0,  -- the next step continues after partition pid of queue qid
+    pid        bigint NOT NULL DEFAULT 0,
+    due_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when the next step is due
+    ended_at   timestamptz,                -- end of the last round
+    spent      bigint NOT NULL DEFAULT 0,  -- duration of the current round so far, in microseconds
+    last_spent bigint NOT NULL DEFAULT 0,  -- duration of the last round, in microseconds
+    tidied_at  timestamptz                 -- when unneeded rows were last deleted
+) USING heap WITH (fillfactor = 50);
+INSERT INTO queen.maintenance_progress DEFAULT VALUES;
+
+-- Counts the duplicate messages that were found only at commit. maintain() merges the rows of a queue into one row.
+CREATE TABLE queen.dropped_duplicate (
+    qid    bigint NOT NULL,
+    pushes bigint NOT NULL
+) USING heap;
+CREATE INDEX dropped_duplicate_qid_idx ON queen.dropped_duplicate (qid);
+
+-- The message counts of all consumer groups at one time (record_counts).
+CREATE TABLE queen.count_history (
+    tenant uuid NOT NULL,
+    at     timestamptz NOT NULL,           -- a full minute
+    took   interval NOT NULL,              -- how long counting took
+    counts text NOT NULL,                  -- JSON: gid, or -qid for a queue without groups, or 0 for all queues -> [messages stored
+                                           -- and unsettled since the start, pending ones, seconds behind, new dead letters since the
+                                           -- start, open ones, new ones that the next row must not count again]
+    CONSTRAINT count_history_pkey PRIMARY KEY (tenant, at)
+) USING heap;
+
+-- Trace events that consumers have recorded about messages. They are not deleted when the queue is dropped.
+CREATE TABLE queen.trace (
+    id               uuid CONSTRAINT trace_pkey PRIMARY KEY,
+    tenant           uuid NOT NULL,
+    queue            text COLLATE "C" NOT NULL,
+    partition        text COLLATE "C" NOT NULL,
+    partition_id     uuid NOT NULL,
+    transaction_id   text COLLATE "C" NOT NULL,
+    transaction_hash bigint NOT NULL,      -- hashtextextended(); a transaction id may be longer than an index entry
+    consumer_group   text COLLATE "C" NOT NULL,
+    event_type       text COLLATE "C" NOT NULL,
+    data             text NOT NULL,        -- JSON, byte for byte
+    names            text[] COLLATE "C" NOT NULL,
+    created_at       timestamptz NOT NULL
+) USING heap;
+CREATE INDEX trace_address_idx ON queen.trace (partition_id, transaction_hash, id);
+
+-- One row for each name of a trace event. The index contains all columns that the function trace_names needs.
+CREATE TABLE queen.trace_name (
+    tenant           uuid NOT NULL,
+    name             text COLLATE "C" NOT NULL,
+    created_at       timestamptz NOT NULL,
+    trace_id         uuid NOT NULL,
+    partition_id     uuid NOT NULL,
+    transaction_hash bigint NOT NULL
+) USING heap;
+CREATE INDEX trace_name_idx
+    ON queen.trace_name (tenant, name, created_at, trace_id) INCLUDE (partition_id, transaction_hash);
+
+-- One row for each installation and update. A restore adds the rows of its dump, so the highest version in a dump is
+-- the one that wrote it.
+CREATE TABLE queen.version_history (
+    version      text NOT NULL,
+    updated_from text,                     -- NULL for an installation
+    at           timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp()
+) USING heap;
+ALTER TABLE queen.version_history REPLICA IDENTITY FULL;
+INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+
+-- The release whose behaviour this database keeps. Without a row, it has today's.
+CREATE TABLE queen.compatible_release (
+    release text CONSTRAINT compatible_release_pkey PRIMARY KEY
+) USING heap;
+
+-- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
+-- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
+ALTER TABLE queen.segment SET (vacuum_truncate = off, toast.vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 20000,
+    autovacuum_vacuum_insert_scale_factor = 0.2, autovacuum_analyze_scale_factor = 0.2);
+ALTER TABLE queen.transaction_id SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 20000);
+ALTER TABLE queen.cursor SET (vacuum_truncate = off, fillfactor = 50,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.parallel_cursor SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.delivery SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.ready SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.queue SET (vacuum_truncate = off);
+ALTER TABLE queen.partition SET (vacuum_truncate = off);
+ALTER TABLE queen.trimmed SET (vacuum_truncate = off);
+ALTER TABLE queen.dropped_duplicate SET (vacuum_truncate = off);
+ALTER TABLE queen.dlq_tally SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+ALTER TABLE queen.dlq_tally_filed SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+ALTER TABLE queen.dlq_event SET (vacuum_truncate = off);
+ALTER TABLE queen.replay_plan SET (vacuum_truncate = off);
+ALTER TABLE queen.replay_item SET (vacuum_truncate = off);
+ALTER TABLE queen.processed_message SET (vacuum_truncate = off);
+ALTER TABLE queen.timer SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
+ALTER TABLE queen.count_history SET (vacuum_truncate = off);
+ALTER TABLE queen.trace SET (vacuum_truncate = off);
+ALTER TABLE queen.trace_name SET (vacuum_truncate = off);
+
+-- Set a replica identity, because PostgreSQL would otherwise refuse DELETE on these tables if there is a publication
+-- FOR ALL TABLES.
+ALTER TABLE queen.trimmed REPLICA IDENTITY FULL;
+ALTER TABLE queen.transaction_id REPLICA IDENTITY FULL;
+ALTER TABLE queen.ready REPLICA IDENTITY FULL;
+ALTER TABLE queen.parallel_cursor REPLICA IDENTITY FULL;
+ALTER TABLE queen.delivery REPLICA IDENTITY FULL;
+ALTER TABLE queen.dropped_duplicate REPLICA IDENTITY FULL;
+ALTER TABLE queen.maintenance_progress REPLICA IDENTITY FULL;
+ALTER TABLE queen.dlq_tally REPLICA IDENTITY FULL;
+ALTER TABLE queen.dlq_tally_filed REPLICA IDENTITY FULL;
+ALTER TABLE queen.trace_name REPLICA IDENTITY FULL;
+
+-- Allocate the first page of these tables now, so that maintain() and drop_queue() can insert a row even if the disk is
+-- full.
+INSERT INTO queen.trimmed VALUES (0, 0);
+DELETE FROM queen.trimmed;
+INSERT INTO queen.dlq_event (seq, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail) OVERRIDING SYSTEM VALUE
+VALUES (0, '00000000-0000-0000-0000-000000000000', '', '', '00000000-0000-0000-0000-000000000000',
+        '00000000-0000-0000-0000-000000000000', '', '', '{"messageId": "", "originalMessageId": ""}');
+DELETE FROM queen.dlq_event;
+
+-- Include the rows of the extension's tables in dumps.
+DO $$
+DECLARE t text;
+BEGIN
+  FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor',
+                           'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
+                           'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
+                           'version_history', 'compatible_release', 'dlq_event_seq_seq',
+                           'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
+  LOOP
+    PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
+  END LOOP;
+END $$;
+
+-- functions/ack.sql
+
+-- queen.ack: reports that one message was processed, or that it failed.
+--
+-- In an ordered partition, completing a message also completes all messages before it. In a parallel partition (queue
+-- option parallel), each message is acknowledged by itself. Completed messages stay stored.
+--
+-- If a message of an ordered partition fails, the lease ends, and all leased messages that are not completed are
+-- delivered again. In a parallel partition, only the failed message is delivered again. If the message has failed more
+-- often than the queue's retryLimit allows, it becomes a dead letter, and the group continues with the next message. If
+-- the queue keeps no dead letters, the message is dropped.
+--
+-- Without lease_id, the call can complete a message, but cannot report a failure.
+--
+-- Arguments:
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+--   status          completed (also success, acked, ok or NULL); failed (deliver the message again and count the
+--                   failure; after retryLimit retries, make it a dead letter); retry (deliver the message again without
+--                   counting a failure); dlq (make the message a dead letter now).
+--   consumer_group  Name of the consumer group. NULL means the group that holds lease_id or, without lease_id,
+--                   __QUEUE_MODE__, the group of consumers that do not name a group.
+--   lease_id        The lease under which the message was delivered. If you pass the lease, the call fails if another
+--                   consumer has received the message since.
+--   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   reason          A short word for the cause of the failure, which the dead letter will contain.
+--   delay           With the status failed or retry, the time until the message is delivered again, as in queen.nack.
+-- Result: One row. success tells whether the acknowledgment was accepted. If it was refused, error contains the reason,
+--         but the call raises no SQL error.
+-- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
+--         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
+--         queen.dead_letter_record (written).
+-- Locks: The group's cursor in the partition, until the transaction ends.
+CREATE FUNCTION queen.ack(
+    partition_id uuid,
+    transaction_id text,
+    status text DEFAULT 'completed',
+    consumer_group text DEFAULT NULL,
+    lease_id uuid DEFAULT NULL,
+    error text DEFAULT NULL,
+    reason text DEFAULT NULL,
+    delay interval DEFAULT NULL
+)
+    RETURNS queen.ack_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_ack';
+
+COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
+'Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
+In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+With the status failed or retry, a delay works as in queen.nack.
+Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
+         queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
+REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
+
+-- functions/ack_batch.sql
+
+-- queen.ack_batch: acknowledges several messages.
+--
+-- The acknowledgments of one partition and lease are applied together. If a message of an ordered partition has failed,
+-- the failed message and all later ones are delivered again, even if the call completes some of them. See queen.ack.
+--
+-- Arguments:
+--   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay}. The
+--                    values of status are those of queen.ack. delay is a number of seconds, see queen.nack.
+--   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
+--                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
+-- Result: One row for each acknowledgment, in order. If an id is malformed, the row has success false, but the call
+--         raises no SQL error.
+-- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
+--         (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
+--         queen.dead_letter_record (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
+    RETURNS SETOF queen.ack_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_ack_batch';
+
+COMMENT ON FUNCTION queen.ack_batch(json, text) IS
+'Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay}.
+Example: SELECT * FROM queen.ack_batch(''[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
+
+-- functions/ack_batch_json.sql
+
+-- queen.ack_batch_json: does the same as queen.ack_batch, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Arguments:
+--   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
+--   consumer_group   The same as in queen.ack_batch.
+-- Result: A JSON array with one object for each acknowledgment, as the Queen MQ API defines it. If a conflating group
+--         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
+--         number of skipped messages.
+-- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
+-- Tables: The same as in queen.ack_batch.
+-- Locks: The same as in queen.ack_batch.
+CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
+
+COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
+'ack_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
+
+-- functions/ack_lease.sql
+
+-- queen.ack_lease: completes all messages of a lease.
+--
+-- Call this function after a whole batch was processed successfully. In each partition of the lease, the consumer
+-- group's cursor (its position) moves to the end of the lease, and the lease ends.
+--
+-- Arguments:
+--   lease_id  The lease_id that queen.pop returned.
+-- Result: The number of completed messages. The result is 0 if the lease has ended or expired.
+-- Tables: queen.cursor, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.ack_lease(lease_id uuid)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_ack_lease';
+
+COMMENT ON FUNCTION queen.ack_lease(uuid) IS
+'Completes all messages of a lease and ends the lease. Returns their number; 0 if the lease has ended or expired.
+Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop(''orders'', ''billing'', batch => 10)) p;';
+REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
+
+-- functions/ack_many_json.sql
+
+-- queen.ack_many_json: applies the acknowledgments of several HTTP requests in one call. Made for the sidecar, queen's
+-- HTTP server.
+--
+-- With this function, many clients of the sidecar share one commit. The requests are applied in order, each like a call
+-- of queen.ack_batch_json. A failed message affects only messages of its own request. An SQL error undoes all requests,
+-- so the sidecar then sends each request separately.
+--
+-- Arguments:
+--   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
+--             queen.ack_batch_json. A consumerGroup that is missing, null or empty means __QUEUE_MODE__. Missing or
+--             null acknowledgments are an empty list.
+-- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
+-- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
+-- Tables: The same as in queen.ack_batch.
+-- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
+--        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
+--        order, so such calls cannot deadlock.
+CREATE FUNCTION queen.ack_many_json(requests text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_ack_many_json';
+
+COMMENT ON FUNCTION queen.ack_many_json(text) IS
+'Applies the acknowledgments of several HTTP requests in one call, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.ack_many_json(''[{"consumerGroup": "billing", "acknowledgments": []}]'');';
+REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
+
+-- functions/actor.sql
+
+-- queen.actor: returns the name that the audit log records for this session.
+--
+-- The name is the setting queen.actor or, if this setting is empty, the login of the session, even after SET ROLE. Only
+-- superusers and queen_sidecar may set queen.actor. The function is written in C, because calling it loads the library,
+-- and PostgreSQL checks only then whether the session may set queen.actor.
+--
+-- Result: The name for the audit log.
+-- Errors: 42501 (the session has set queen.actor without the right to do so).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.actor()
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL RESTRICTED
+    AS 'MODULE_PATHNAME', 'queen_actor';
+
+COMMENT ON FUNCTION queen.actor() IS
+'Returns the name that the audit log records for this session: the setting queen.actor or the login.
+Example: SELECT queen.actor();';
+REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
+
+-- functions/cancel.sql
+
+-- queen.cancel: cancels a message, so that a consumer group does not process it.
+--
+-- A message that no consumer has got is not delivered. If a consumer is processing the message, queen removes the message
+-- from the consumer's lease: an acknowledgment has no effect any more, and queen.renew_leases tells the consumer to stop.
+-- Other consumer groups are not affected.
+--
+-- If a transaction has popped the message and is still open, the call returns 'running' and changes nothing: the message
+-- is delivered again if that transaction rolls back.
+--
+-- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
+--
+-- Arguments:
+--   queue           Queue name.
+--   message_id      The message_id that queen.push returned.
+--   consumer_group  Name of the consumer group. NULL means the group of consumers that do not name a group.
+-- Result: 'cancelled'  The message was waiting, scheduled, or resting after a failure, and will not be processed.
+--         'running'    A consumer is processing the message.
+--         'done'       The group has completed the message, or it is a dead letter.
+--         'unknown'    The queue has no such message, for example because retention has deleted it.
+-- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it).
+-- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
+-- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging the message.
+CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_cancel';
+
+COMMENT ON FUNCTION queen.cancel(text, uuid, text) IS
+'Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
+Example: SELECT queen.cancel(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
+REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
+
+-- functions/cancel_timer.sql
+
+-- queen.cancel_timer: cancels a message that was scheduled for later.
+--
+-- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
+-- returns false. If the caller's transaction rolls back, the timer stays.
+--
+-- Arguments:
+--   queue           Queue name.
+--   timer_key       The timer_key of the push, or its message id if it had none.
+--   transaction_id  Cancel the message only if it has this transaction id, and not one that has replaced it.
+-- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
+-- Errors: None.
+-- Tables: queen.timer (deleted from).
+-- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
+CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_cancel_timer';
+
+COMMENT ON FUNCTION queen.cancel_timer(text, text, text) IS
+'Cancels a message that was scheduled for later. Returns false if none is scheduled with this key.
+Example: SELECT queen.cancel_timer(''reminders'', ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
+
+-- functions/configure.sql
+
+-- queen.configure: creates a queue, or changes its options.
+--
+-- With mode merge, options that the call does not name keep their value. With mode replace, options that the call does
+-- not name get their default value. An option that is set to null gets its default value in both modes.
+--
+-- You need not configure a queue before you use it: the first push creates the queue with the same defaults, except
+-- that leaseTime is 60 seconds instead of 300.
+--
+-- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
+-- refused until there is a key.
+--
+-- Arguments:
+--   queue    Queue name: 1 to 255 characters, not blank, no control characters.
+--   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/sql.md lists all options with their
+--            units.
+--   mode     merge or replace.
+-- Result: All options of the queue with their values, as one JSON object.
+-- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
+--         (unknown mode).
+-- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
+--         retention).
+-- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
+CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_configure';
+
+COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
+'Creates a queue or changes its options. Returns all options with their values.
+With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
+Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
+dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
+Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
+REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
+
+-- functions/configure_json.sql
+
+-- queen.configure_json: does the same as queen.configure, but takes and returns JSON text, and uses the defaults of the
+-- Queen MQ API. For the sidecar, queen's HTTP server.
+--
+-- Arguments:
+--   queue    Queue name: 1 to 255 characters, not blank, no control characters.
+--   options  The options to set: a JSON object such as {"leaseTime": 120}.
+--   mode     merge or replace.
+-- Result: All options of the queue with their values, as one JSON object.
+-- Errors: The same as in queen.configure.
+-- Tables: The same as in queen.configure.
+-- Locks: The same as in queen.configure.
+CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_configure_json';
+
+COMMENT ON FUNCTION queen.configure_json(text, text, text) IS
+'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.configure_json(''orders'', ''{"leaseTime": 120}'');';
+REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
+
+-- functions/current_tenant.sql
+
+-- queen.current_tenant: returns the tenant of this session.
+--
+-- Sessions see only the queues of their tenant. Use this function instead of current_setting(), because calling it
+-- loads the library, and PostgreSQL checks only then whether the session may set queen.tenant.
+--
+-- Result: The setting queen.tenant, or 00000000-0000-0000-0000-000000000001 if it is empty.
+-- Errors: 22P02 (the setting is not a UUID).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.current_tenant()
+    RETURNS uuid
+    LANGUAGE c STABLE PARALLEL SAFE
+    AS 'MODULE_PATHNAME', 'queen_current_tenant';
+
+COMMENT ON FUNCTION queen.current_tenant() IS
+'Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
+Example: SELECT queen.current_tenant();';
+REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
+
+-- functions/decode_segment.sql
+
+-- queen.decode_segment: decodes one stored segment (a compressed group of messages), for inspection and repair.
+--
+-- The table queen.segment contains the segments. The function checks the format version, the tables and the checksum
+-- before it returns messages. Only queen_admin may call this function, because forged bytes could make it use a lot of
+-- memory.
+--
+-- Arguments:
+--   segment  The bytes of the segment.
+-- Result: The messages in the segment, in order. If segment is NULL, there are no rows.
+-- Errors: QN011 (damaged segment; the error names the place); QN012 (unknown segment format); 22023 (the uncompressed
+--         size exceeds queen.max_payload_bytes plus 32 MiB, but queen never writes such a segment).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.decode_segment(segment bytea)
+    RETURNS SETOF queen.frame
+    LANGUAGE c IMMUTABLE STRICT PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_decode_segment';
+
+COMMENT ON FUNCTION queen.decode_segment(bytea) IS
+'Decodes the bytes of one stored segment. A damaged segment raises an error that names the place of the damage.
+Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables';
+REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
+
+-- functions/delete_traces.sql
+
+-- queen.delete_traces: deletes old trace events, which consumers wrote with queen.record_trace.
+--
+-- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
+-- example from cron.
+--
+-- Arguments:
+--   older_than  Minimum age of the trace events that are deleted.
+-- Result: The number of deleted trace events.
+-- Errors: 22023 (older_than is NULL).
+-- Tables: queen.trace, queen.trace_name (deleted from).
+-- Locks: The deleted rows, until the transaction ends.
+CREATE FUNCTION queen.delete_traces(older_than interval)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_delete_traces';
+
+COMMENT ON FUNCTION queen.delete_traces(interval) IS
+'Deletes trace events that are older than the interval. Returns their number.
+Example: SELECT queen.delete_traces(interval ''30 days'');';
+REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
+
+-- functions/depth.sql
+
+-- queen.depth: counts the messages of a queue by state. The views queues and consumer_groups use this function.
+--
+-- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
+-- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+--
+-- Arguments:
+--   of_qid  Internal id of the queue.
+--   of_gid  Internal id of the consumer group. NULL counts for the queue as a whole: in each partition, the function
+--           uses the slowest named group. If no named group reads the partition, the function uses __QUEUE_MODE__, the
+--           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
+-- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
+-- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
+                            OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
+                            OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
+                            OUT leased_partitions bigint, OUT settled bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_depth';
+
+COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
+'Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
+Example: SELECT pending FROM queen.depth(1, NULL);';
+REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
+
+-- functions/depths.sql
+
+-- queen.depths: counts the messages of all queues and consumer groups by state.
+--
+-- The function reads each partition once for all groups, so it costs less than the views queues and consumer_groups
+-- together. The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+--
+-- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
+--         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
+--         partitions_with_messages counts partitions with a stored message.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
+                             OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
+                             OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
+                             OUT leased_partitions bigint, OUT settled bigint, OUT partitions_pending bigint,
+                             OUT partitions_with_messages bigint)
+    RETURNS SETOF record
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_depths';
+
+COMMENT ON FUNCTION queen.depths() IS
+'Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
+Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;';
+REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
+
+-- functions/dlq.sql
+
+-- queen.dlq: lists pending and approved dead letters, newest failure first.
+--
+-- The order is stable, so you can get the next page with skip. For many dead letters or more filters, use
+-- queen.dlq_list.
+--
+-- Arguments:
+--   queue              Return only dead letters of this queue.
+--   consumer_group     Return only dead letters of this consumer group.
+--   max_rows           Return at most this many rows.
+--   skip               Skip this many rows first.
+--   partition_id       Return only dead letters of this partition.
+--   transaction_id     Return only dead letters of this message. Together with partition_id, this search uses an index.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload.
+--   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
+--   ids                Return only the dead letters with these ids.
+--   redacted           If true, redact encrypted payloads even if the caller may read them.
+-- Result: The dead letters. A payload that cannot be decrypted is returned as stored, and is_encrypted is then true.
+-- Errors: 22023 (max_rows, skip or max_payload_bytes is negative).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    skip int DEFAULT 0,
+    partition_id uuid DEFAULT NULL,
+    transaction_id text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    max_payload_bytes int DEFAULT NULL,
+    ids uuid[] DEFAULT NULL,
+    redacted boolean DEFAULT false
+)
+    RETURNS SETOF queen.dead_letter
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_dlq';
+
+COMMENT ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) IS
+'Lists pending and approved dead letters, newest failure first.
+Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) FROM PUBLIC;
+
+-- functions/dlq_ancestry.sql
+
+-- queen.dlq_ancestry: returns the original message and all replays of a message.
+--
+-- The function reads the audit log, so it works even if the dead letters have been deleted.
+--
+-- Arguments:
+--   message_id  Id of the original message or of any of its replays.
+-- Result: One row for each message, the original first. No rows if the message has no replays and is not a replay
+--         itself.
+-- Tables: queen.dlq_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
+    RETURNS SETOF queen.replay_ancestor
+    LANGUAGE sql STABLE SECURITY DEFINER ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    WITH RECURSIVE up(id, seq) AS (
+        SELECT $1, NULL::bigint
+        UNION
+        SELECT (e.detail ->> 'originalMessageId')::uuid, e.seq
+          FROM up JOIN queen.dlq_event e ON e.detail ->> 'messageId' = up.id::text
+         WHERE e.detail ? 'messageId' AND e.tenant = queen.current_tenant()
+           AND e.action IN ('replay_moved', 'moved', 'repaired')),
+    root AS (
+        SELECT up.id FROM up
+         WHERE NOT EXISTS (SELECT FROM queen.dlq_event e
+                            WHERE e.detail ->> 'messageId' = up.id::text AND e.detail ? 'messageId'
+                              AND e.tenant = queen.current_tenant() AND e.action IN ('replay_moved', 'moved', 'repaired'))
+         LIMIT 1),
+    down(hops, seq, id) AS (
+        SELECT 0, NULL::bigint, root.id FROM root
+        UNION ALL
+        SELECT d.hops + 1, e.seq, (e.detail ->> 'messageId')::uuid
+          FROM down d JOIN queen.dlq_event e ON e.detail ->> 'originalMessageId' = d.id::text
+         WHERE e.detail ? 'messageId' AND e.tenant = queen.current_tenant()
+           AND e.action IN ('replay_moved', 'moved', 'repaired'))
+    SELECT d.hops, d.id,
+           CASE WHEN e.seq IS NULL THEN (SELECT f.detail ->> 'originalTransactionId' FROM queen.dlq_event f
+                                          WHERE f.detail ->> 'originalMessageId' = d.id::text AND f.detail ? 'messageId' LIMIT 1)
+                ELSE e.detail ->> 'transactionId' END,
+           (e.detail ->> 'originalMessageId')::uuid, e.dlq_id, e.consumer_group,
+           e.detail ->> 'toQueue', e.detail ->> 'toPartition', e.action, e.actor, e.plan_id, e.at
+      FROM down d LEFT JOIN queen.dlq_event e ON e.seq = d.seq
+     WHERE (SELECT count(*) FROM down) > 1
+     ORDER BY d.hops, d.seq
+$$;
+
+COMMENT ON FUNCTION queen.dlq_ancestry(uuid) IS
+'Returns the original of a replayed message and all its replays, the original first.
+Example: SELECT hops, transaction_id, action, actor FROM queen.messages(''orders'') m, queen.dlq_ancestry(m.message_id);';
+REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
+
+-- functions/dlq_approve.sql
+
+-- queen.dlq_approve: approves a replay plan that another person has made.
+--
+-- The dead letters of the plan change from pending to approved. If the plan ends before it has replayed a dead letter,
+-- this dead letter becomes pending again.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan, whose state must be planned.
+--   note     A note for the audit log.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN026 (the caller has made the plan, perhaps under another spelling of the name); QN021
+--         (the state is not planned); QN023 (the plan has expired); QN025 (the plan has more dead letters than its
+--         max_records); QN024 (the plan was changed after it was made).
+-- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Locks: The plan, then its dead letters, until the transaction ends.
+CREATE FUNCTION queen.dlq_approve(plan_id uuid, note text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_approve';
+
+COMMENT ON FUNCTION queen.dlq_approve(uuid, text) IS
+'Approves a replay plan that another person has made.
+Example: SELECT queen.dlq_approve(plan_id, ''looked at change 4711'') FROM queen.replay_plans WHERE state = ''planned'';';
+REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
+
+-- functions/dlq_cancel_plan.sql
+
+-- queen.dlq_cancel_plan: ends a replay plan before it is done.
+--
+-- Messages that the plan has already replayed stay in their queues. Approved dead letters that the plan has not
+-- replayed are pending again.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan, which must not have ended yet.
+--   note     A note for the audit log.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan has ended); QN023 (the plan has expired).
+-- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Locks: The plan, then its dead letters, until the transaction ends.
+CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_cancel_plan';
+
+COMMENT ON FUNCTION queen.dlq_cancel_plan(uuid, text) IS
+'Ends a replay plan before it is done. Messages that it has already replayed stay in their queues.
+Example: SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
+REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
+
+-- functions/dlq_count.sql
+
+-- queen.dlq_count: counts the dead letters that match a filter.
+--
+-- The result is exact. The cost of the call depends on the number of different kinds of failures, not on the number of
+-- dead letters.
+--
+-- Arguments:
+--   queue           Count only dead letters of this queue.
+--   consumer_group  Count only dead letters of this consumer group.
+--   failure_class   Count only dead letters of this class.
+--   error_code      Count only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Count only dead letters with this fingerprint.
+--   status          Count only dead letters with this status. all means every status; NULL means pending and approved.
+-- Result: The number of dead letters.
+-- Errors: 22023 (unknown class or status).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_count(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL
+)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_count';
+
+COMMENT ON FUNCTION queen.dlq_count(text, text, text, text, text, text) IS
+'Counts the dead letters that match a filter.
+Example: SELECT queen.dlq_count(''orders'', failure_class => ''transient'');';
+REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM PUBLIC;
+
+-- functions/dlq_delete.sql
+
+-- queen.dlq_delete: deletes all dead letters of one message.
+--
+-- Each consumer group can have its own dead letter of a message. To delete only one dead letter, use
+-- queen.dlq_delete_row.
+--
+-- Arguments:
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+-- Result: The number of deleted dead letters.
+-- Tables: queen.dead_letter_record (deleted from).
+-- Locks: The deleted rows, until the transaction ends.
+CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_dlq_delete';
+
+COMMENT ON FUNCTION queen.dlq_delete(uuid, text) IS
+'Deletes the dead letters of one message, for all consumer groups. Returns their number.
+Example: SELECT queen.dlq_delete(partition_id, transaction_id) FROM queen.dlq(''orders'') WHERE error = ''test'';';
+REVOKE ALL ON FUNCTION queen.dlq_delete(uuid, text) FROM PUBLIC;
+
+-- functions/dlq_delete_row.sql
+
+-- queen.dlq_delete_row: deletes one dead letter.
+--
+-- The message itself stays in its partition until retention removes it.
+--
+-- Arguments:
+--   dlq_id  Id of the dead letter.
+-- Result: The number of deleted dead letters: 1, or 0 if the dead letter does not exist.
+-- Tables: queen.dead_letter_record (deleted from).
+-- Locks: The deleted row, until the transaction ends.
+CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_dlq_delete_row';
+
+COMMENT ON FUNCTION queen.dlq_delete_row(uuid) IS
+'Deletes one dead letter. Returns 1, or 0 if there is none with this id.
+Example: SELECT queen.dlq_delete_row(id) FROM queen.dlq(''orders'', max_rows => 1);';
+REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
+
+-- functions/dlq_discard.sql
+
+-- queen.dlq_discard: marks dead letters as discarded, which means that they will not be replayed.
+--
+-- Discarded dead letters stay stored. The audit log gets one entry for each discarded dead letter. If the call has a
+-- filter, the audit log also gets the entry discarded_by_filter with the number of discarded dead letters.
+--
+-- Arguments:
+--   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
+--            replayed or discarded.
+--   cause    Why the messages are not needed: obsolete, superseded, test, malformed, satisfied or unlawful.
+--   note     An explanation for the audit log, which must not be blank.
+--   filter   Pass a filter instead of ids to discard all pending dead letters that match. The keys are the same as in
+--            the filter of queen.dlq_plan. Dead letters that are approved for a replay do not match.
+--   dry_run  If true, only return the number of dead letters that match, and change nothing.
+-- Result: The number of discarded dead letters.
+-- Errors: 22023 (unknown cause, blank note, both or neither of ids and filter, or invalid filter); QN025 (the filter
+--         matches more than 1000000 dead letters).
+-- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Locks: The dead letters, until the transaction ends.
+CREATE FUNCTION queen.dlq_discard(
+    ids uuid[] DEFAULT NULL,
+    cause text DEFAULT NULL,
+    note text DEFAULT NULL,
+    filter jsonb DEFAULT NULL,
+    dry_run boolean DEFAULT false
+)
+    RETURNS bigint
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    max_records constant int := 1000000;
+    me          constant uuid := queen.current_tenant();
+    open_states constant text[] := CASE WHEN filter IS NULL THEN ARRAY['pending', 'approved'] ELSE ARRAY['pending'] END;
+    audit_note  constant jsonb := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', filter));
+    done bigint;
+BEGIN
+    IF (ids IS NULL) = (filter IS NULL) THEN
+        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
+    END IF;
+    IF NOT coalesce(cause = ANY (ARRAY['obsolete', 'superseded', 'test', 'malformed', 'satisfied', 'unlawful']), false) THEN
+        RAISE EXCEPTION 'cause must be obsolete, superseded, test, malformed, satisfied or unlawful'
+              USING ERRCODE = '22023';
+    END IF;
+    IF btrim(coalesce(note, '')) = '' THEN
+        RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
+    END IF;
+    -- dlq_tally has the counts for all other keys, so the dry run reads no dead letters.
+    IF dry_run AND NOT filter ?| ARRAY['from', 'to', 'payload', 'overtaken'] THEN
+        -- This call only checks the filter.
+        PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
+        SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
+         WHERE t.tenant = me AND t.status = 'pending'
+           AND filter <@ jsonb_build_object('queue', t.queue, 'consumerGroup', t.consumer_group, 'class', t.failure_class,
+                                            'code', t.error_code, 'fingerprint', t.fingerprint);
+        IF done <= max_records THEN
+            RETURN done;
+        END IF;
+    END IF;
+    IF filter IS NOT NULL THEN
+        ids := ARRAY(SELECT s.id FROM queen.dlq_select(me, NULL, filter, max_records + 1) s);
+        IF cardinality(ids) > max_records THEN
+            RAISE EXCEPTION 'the filter matches more than % dead letters', max_records
+                  USING ERRCODE = 'QN025', HINT = 'Narrow the filter, for example with from and to.';
+        END IF;
+        IF dry_run THEN
+            RETURN cardinality(ids);
+        END IF;
+    END IF;
+    IF dry_run THEN
+        RETURN (SELECT count(*) FROM queen.dead_letter_record r
+                 WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states));
+    END IF;
+    PERFORM FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND r.tenant = me ORDER BY r.id FOR UPDATE;
+    WITH discarded AS (
+        UPDATE queen.dead_letter_record r SET status = 'discarded'
+         WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)
+        RETURNING r.id, r.queue, r.consumer_group, r.message_id),
+    decision AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, queue, consumer_group, detail)
+        SELECT me, queen.actor(), 'discarded_by_filter',
+               CASE WHEN min(d.queue) = max(d.queue) THEN min(d.queue) END,
+               CASE WHEN min(d.consumer_group) = max(d.consumer_group) THEN min(d.consumer_group) END,
+               audit_note || jsonb_build_object('records', count(*))
+          FROM discarded d
+         WHERE filter IS NOT NULL HAVING count(*) > 0)
+    INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail)
+    SELECT me, queen.actor(), 'discarded', d.id, d.queue, d.consumer_group,
+           audit_note || jsonb_build_object('originalMessageId', d.message_id)
+      FROM discarded d;
+    GET DIAGNOSTICS done = ROW_COUNT;
+    RETURN done;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) IS
+'Marks dead letters as discarded, which means that they will not be replayed. They stay stored. Returns their number.
+Example: SELECT queen.dlq_discard(cause => ''test'', note => ''sent by the load test'', filter => ''{"queue": "orders"}'', dry_run => true);';
+REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FROM PUBLIC;
+
+-- functions/dlq_effect.sql
+
+-- queen.dlq_effect: tells what dead letters mean for the business, for example how many orders wait.
+--
+-- The function passes the dead letters of each queue to the function that the queue's option deadLetterEffect names:
+--   CREATE FUNCTION shop.effect(messages jsonb) RETURNS TABLE (label text, value text) … SECURITY DEFINER
+-- messages is an array of {"id", "queue", "partition", "consumerGroup", "transactionId", "error", "failedAt", "payload"}. The
+-- payload is null if jsonb cannot represent it, and redacted if the caller may not see it. The function must be SECURITY
+-- DEFINER, so that it runs with the rights of its owner and not with those of the caller. It cannot write.
+--
+-- Arguments:
+--   ids     The dead letters with these ids, as in queen.dlq_plan.
+--   filter  The pending dead letters that match this filter, as in queen.dlq_plan.
+-- Result: At most 10 rows of each function, which gets at most 10000 dead letters. No rows if no queue has the option.
+-- Errors: 42883 (the function does not exist); 42501 (it is not SECURITY DEFINER, or the caller may not call it); those of
+--         queen.dlq_plan for ids and filter; errors of the function itself.
+-- Tables: queen.dead_letter_record, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
+    RETURNS TABLE (label text, value text)
+    LANGUAGE plpgsql VOLATILE ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET transaction_read_only = on
+    AS $$
+DECLARE
+    effect   record;
+    function regprocedure;
+BEGIN
+    -- Select no dead letters if no queue has the option.
+    IF NOT EXISTS (SELECT FROM queen.queues q WHERE q.options ->> 'deadLetterEffect' <> '') THEN
+        RETURN;
+    END IF;
+    FOR effect IN
+        SELECT q.options ->> 'deadLetterEffect' AS name,
+               jsonb_agg(jsonb_build_object(
+                   'id', d.id, 'queue', d.queue, 'partition', d.partition, 'consumerGroup', d.consumer_group,
+                   'transactionId', d.transaction_id, 'error', d.error, 'failedAt', d.failed_at, 'payload', d.payload)) AS messages
+          FROM queen.dlq(ids => queen.dlq_selected(dlq_effect.ids, dlq_effect.filter, 10000), max_rows => 10000,
+                         max_payload_bytes => 33554432) d
+          JOIN queen.queues q ON q.queue = d.queue
+         WHERE q.options ->> 'deadLetterEffect' <> ''
+         GROUP BY 1
+         ORDER BY 1
+    LOOP
+        function := to_regprocedure(effect.name || '(jsonb)');
+        IF function IS NULL THEN
+            RAISE EXCEPTION 'the function %(jsonb) of the option deadLetterEffect does not exist', effect.name
+                  USING ERRCODE = '42883';
+        END IF;
+        IF NOT (SELECT p.prosecdef FROM pg_proc p WHERE p.oid = function) THEN
+            RAISE EXCEPTION 'the function % of the option deadLetterEffect must be SECURITY DEFINER', function
+                  USING ERRCODE = '42501', HINT = format('ALTER FUNCTION %s SECURITY DEFINER', function);
+        END IF;
+        RETURN QUERY EXECUTE format('SELECT e.label::text, e.value::text FROM %s($1) e (label, value) LIMIT 10', function::oid::regproc)
+               USING effect.messages;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_effect(uuid[], jsonb) IS
+'Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
+Example: SELECT * FROM queen.dlq_effect(filter => ''{"queue": "orders"}'');';
+REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
+
+-- functions/dlq_event_refuse.sql
+
+-- queen.dlq_event_refuse: refuses to change or delete entries of the audit log. Internal: only the trigger of table
+-- queen.dlq_event calls this function.
+--
+-- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
+-- Only a superuser can drop the trigger.
+--
+-- Errors: The function always raises 42501.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_event_refuse()
+    RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    RAISE EXCEPTION 'the audit log of dead letters is append-only' USING ERRCODE = 'insufficient_privilege';
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_event_refuse() IS
+'Part of the table dlq_event: refuses to change or delete entries of the audit log.
+Example: DELETE FROM queen.dlq_event;  -- is refused';
+REVOKE ALL ON FUNCTION queen.dlq_event_refuse() FROM PUBLIC;
+
+CREATE TRIGGER dlq_event_append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON queen.dlq_event
+    FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_event_refuse();
+ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
+
+-- functions/dlq_events.sql
+
+-- queen.dlq_events: reads the audit log of dead letters.
+--
+-- The function returns the oldest entries first, unless newest_first is true. To read new entries repeatedly, pass the
+-- highest seq that you have read as after_seq. An entry gets its seq before its transaction commits, so an entry of a
+-- long transaction can appear after entries with a higher seq.
+--
+-- Arguments:
+--   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned
+--                 for each of these queues.
+--   plan_id       Return only entries of this replay plan.
+--   dlq_id        Return only entries of this dead letter.
+--   after_seq     Return only entries with a higher seq.
+--   max_rows      Return at most this many rows.
+--   newest_first  If true, return the newest entries first.
+--   records       If false, leave out the entries for single dead letters that a replay plan or a discard by filter has
+--                 handled. If records is false, each plan has one row with its latest step. The key steps in the column
+--                 detail contains all steps of the plan, oldest first: [{"at", "actor", "action", "detail"}].
+--   before_seq    Return only entries with a lower seq.
+--   actor         Return only entries of this person. If records is false, a plan is returned if this is true of one of its
+--                 steps, also for action.
+--   action        Return only entries with this action.
+-- Result: One row for each entry.
+-- Errors: 22023 (max_rows is negative).
+-- Tables: queen.dlq_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_events(
+    queue text DEFAULT NULL,
+    plan_id uuid DEFAULT NULL,
+    dlq_id uuid DEFAULT NULL,
+    after_seq bigint DEFAULT 0,
+    max_rows int DEFAULT 100,
+    newest_first boolean DEFAULT false,
+    records boolean DEFAULT true,
+    before_seq bigint DEFAULT NULL,
+    actor text DEFAULT NULL,
+    action text DEFAULT NULL
+)
+    RETURNS SETOF queen.dlq_audit_event
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 100
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    detail constant text := CASE WHEN records IS NOT false THEN 'e.detail' ELSE
+        'CASE WHEN e.plan_id IS NULL THEN e.detail ELSE e.detail || jsonb_build_object(''steps'',
+             (SELECT jsonb_agg(jsonb_build_object(''at'', s.at, ''actor'', s.actor, ''action'', s.action, ''detail'', s.detail)
+                               ORDER BY s.seq)
+                FROM queen.dlq_event s WHERE s.plan_id = e.plan_id AND s.dlq_id IS NULL)) END' END;
+    matching constant text := 'coalesce(e.actor = $8, $8 IS NULL) AND coalesce(e.action = $9, $9 IS NULL)';
+BEGIN
+    IF max_rows < 0 THEN
+        RAISE EXCEPTION 'max_rows must not be negative' USING ERRCODE = '22023';
+    END IF;
+    RETURN QUERY EXECUTE
+        'SELECT e.seq, e.at, e.actor, e.action, e.dlq_id, e.plan_id, e.queue, e.consumer_group, ' || detail || ', e.login
+           FROM queen.dlq_event e
+          WHERE e.tenant = $1 AND e.seq > $2'
+        || CASE WHEN queue IS NULL THEN '' ELSE ' AND e.queue = $3' END
+        || CASE WHEN plan_id IS NULL THEN '' ELSE ' AND e.plan_id = $4' END
+        || CASE WHEN dlq_id IS NULL THEN '' ELSE ' AND e.dlq_id = $5' END
+        || CASE WHEN before_seq IS NULL THEN '' ELSE ' AND e.seq < $7' END
+        || CASE WHEN actor IS NULL AND action IS NULL THEN '' ELSE
+           ' AND (' || matching || CASE WHEN records IS NOT false THEN ')' ELSE
+           ' OR EXISTS (SELECT FROM queen.dlq_event s
+                         WHERE s.plan_id = e.plan_id AND s.dlq_id IS NULL AND ' || replace(matching, 'e.', 's.') || '))' END END
+        || CASE WHEN records IS NOT false THEN '' ELSE
+           -- Repeat the predicate of the index dlq_event_decision_idx, so that PostgreSQL can use it.
+           ' AND (e.dlq_id IS NULL OR e.plan_id IS NULL AND NOT e.detail ? ''filter'')
+             AND NOT EXISTS (SELECT FROM queen.dlq_event s
+                              WHERE s.plan_id = e.plan_id AND s.dlq_id IS NULL AND s.seq > e.seq)' END
+        || ' ORDER BY e.seq ' || CASE WHEN newest_first THEN 'DESC' ELSE '' END || ' LIMIT $6'
+        USING queen.current_tenant(), coalesce(after_seq, 0), queue, plan_id, dlq_id, coalesce(max_rows, 100), before_seq,
+              actor, action;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) IS
+'Reads the audit log of dead letters: who changed dead letters, groups and queues, how, when and why.
+Example: SELECT at, actor, action, detail FROM queen.dlq_events(''orders'', newest_first => true, records => false);';
+REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) FROM PUBLIC;
+
+-- functions/dlq_failures.sql
+
+-- queen.dlq_failures: lists the failures that dead letters have in common, those with the most dead letters first.
+--
+-- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
+-- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
+--
+-- Arguments:
+--   queue           Select only dead letters of this queue.
+--   consumer_group  Select only dead letters of this consumer group.
+--   failure_class   Select only dead letters of this class.
+--   error_code      Select only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Select only dead letters with this fingerprint.
+--   status          Select only dead letters with this status. all means every status; NULL means pending and approved.
+--   from            Select only dead letters whose message failed at or after this time.
+--   to              Select only dead letters whose message failed before this time.
+--   after           The page_cursor of the last failure on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
+-- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
+--         pending, approved, replayed and discarded count the dead letters with any status.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
+--         queen.dlq_event (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_failures(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 50
+)
+    RETURNS SETOF queen.dlq_failure
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER ROWS 50
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me       constant uuid := queen.current_tenant();
+    every    constant text[] := ARRAY['pending', 'approved', 'replayed', 'discarded'];
+    chosen   constant text[] := CASE WHEN dlq_failures.status IS NULL THEN every[1:2]
+                                     WHEN dlq_failures.status = 'all' THEN every
+                                     ELSE ARRAY[dlq_failures.status] END;
+    in_time  constant boolean := dlq_failures."from" IS NOT NULL OR dlq_failures."to" IS NOT NULL;
+    earliest constant timestamptz := coalesce(dlq_failures."from", '-infinity');
+    latest   constant timestamptz := coalesce(dlq_failures."to", 'infinity');
+    this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
+    previous text[];
+BEGIN
+    -- dlq_count checks the filter, and merges the counts if there are many rows.
+    PERFORM queen.dlq_count($1, $2, $3, $4, $5, $6);
+    IF coalesce(max_rows, 0) < 0 THEN
+        RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
+    END IF;
+    IF after <> '' THEN
+        previous := regexp_match(after, '^(\d{1,18})-([0-9a-f-]{36})$');
+        IF previous IS NULL THEN
+            RAISE EXCEPTION 'after must be the page_cursor of a listed failure' USING ERRCODE = '22023';
+        END IF;
+    END IF;
+    RETURN QUERY
+    WITH tally AS MATERIALIZED (
+        SELECT t.kind, t.status, min(t.queue) AS queue, min(t.consumer_group) AS consumer_group,
+               min(t.failure_class) AS failure_class, min(t.error_code) AS error_code, min(t.fingerprint) AS fingerprint,
+               sum(t.n)::bigint AS n
+          FROM queen.dlq_tally t
+         WHERE t.tenant = me
+           AND ($1 IS NULL OR t.queue = $1) AND ($2 IS NULL OR t.consumer_group = $2)
+           AND ($3 IS NULL OR t.failure_class = $3) AND ($4 IS NULL OR t.error_code = $4)
+           AND ($5 IS NULL OR t.fingerprint = $5)
+         GROUP BY t.kind, t.status
+        HAVING sum(t.n) > 0),
+    counted AS (
+        SELECT t.*, CASE WHEN in_time THEN r.n ELSE t.n END AS messages
+          FROM tally t
+         CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
+                              WHERE in_time AND r.kind = t.kind AND r.status = t.status
+                                AND r.failed_at >= earliest AND r.failed_at < latest) r),
+    failure AS (
+        SELECT c.kind, min(c.queue) AS queue, min(c.consumer_group) AS consumer_group, min(c.failure_class) AS failure_class,
+               min(c.error_code) AS error_code, min(c.fingerprint) AS fingerprint,
+               coalesce(sum(c.messages) FILTER (WHERE c.status = 'pending'), 0)::bigint AS pending,
+               coalesce(sum(c.messages) FILTER (WHERE c.status = 'approved'), 0)::bigint AS approved,
+               coalesce(sum(c.messages) FILTER (WHERE c.status = 'replayed'), 0)::bigint AS replayed,
+               coalesce(sum(c.messages) FILTER (WHERE c.status = 'discarded'), 0)::bigint AS discarded,
+               sum(c.messages) FILTER (WHERE c.status = ANY (chosen))::bigint AS selected
+          FROM counted c
+         GROUP BY c.kind
+        HAVING sum(c.messages) FILTER (WHERE c.status = ANY (chosen)) > 0),
+    page AS MATERIALIZED (
+        SELECT a.*
+          FROM (SELECT f.*, count(*) OVER () AS failures, (sum(f.selected) OVER ())::bigint AS messages FROM failure f) a
+         WHERE previous IS NULL OR (a.selected, a.kind) < (previous[1]::bigint, previous[2]::uuid)
+         ORDER BY a.selected DESC, a.kind DESC
+         LIMIT dlq_failures.max_rows),
+    hour AS (
+        SELECT p.kind, array_agg(coalesce(t.filed, 0) ORDER BY m.at) AS filed
+          FROM page p
+         CROSS JOIN generate_series(this_minute - interval '59 minutes', this_minute, interval '1 minute') m(at)
+          LEFT JOIN (SELECT w.kind, w.minute, sum(w.filed)::bigint AS filed FROM queen.dlq_tally w
+                      WHERE w.tenant = me AND w.minute > this_minute - interval '1 hour'
+                      GROUP BY w.kind, w.minute) t ON t.kind = p.kind AND t.minute = m.at
+         GROUP BY p.kind)
+    SELECT p.queue::text, p.consumer_group::text, p.failure_class::text, p.error_code::text, p.fingerprint::text,
+           left(newest.error, 500), p.pending, p.approved, p.replayed, p.discarded, oldest.failed_at, newest.failed_at,
+           h.filed,
+           newest.id, coalesce(q.options::json ->> 'owner', ''), coalesce(q.options::json ->> 'runbook', ''),
+           p.failures, p.messages, p.selected || '-' || p.kind,
+           noted.detail ->> 'note', noted.actor, noted.at
+      FROM page p
+      JOIN hour h ON h.kind = p.kind
+      LEFT JOIN queen.queue q ON q.tenant = me AND q.name = p.queue
+      LEFT JOIN LATERAL (
+           SELECT min(o.failed_at) AS failed_at
+             FROM unnest(chosen) s(status)
+            CROSS JOIN LATERAL (SELECT r.failed_at FROM queen.dead_letter_record r
+                                 WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at >= earliest
+                                 ORDER BY r.failed_at, r.id LIMIT 1) o) oldest ON true
+      LEFT JOIN LATERAL (
+           SELECT o.*
+             FROM unnest(chosen) s(status)
+            CROSS JOIN LATERAL (SELECT r.id, r.failed_at, r.error FROM queen.dead_letter_record r
+                                 WHERE r.kind = p.kind AND r.status = s.status AND r.failed_at < latest
+                                 ORDER BY r.failed_at DESC, r.id DESC LIMIT 1) o
+            ORDER BY o.failed_at DESC, o.id DESC LIMIT 1) newest ON true
+      LEFT JOIN LATERAL (
+           SELECT n.*
+             FROM (SELECT e.detail, e.actor, e.at FROM queen.dlq_event e
+                    WHERE e.tenant = me AND e.queue = p.queue AND e.consumer_group = p.consumer_group
+                      AND e.detail ->> 'fingerprint' = p.fingerprint AND e.action = 'failure_noted'
+                    ORDER BY e.seq DESC LIMIT 1) n
+            WHERE n.detail ->> 'note' <> '') noted ON true
+     ORDER BY p.selected DESC, p.kind DESC;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) IS
+'Lists the failures that dead letters have in common, with their number, times and newest error.
+Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
+
+-- functions/dlq_list.sql
+
+-- queen.dlq_list: lists the dead letters that match a filter, page by page.
+--
+-- The function returns the dead letters with the newest failures first, in a stable order. The cost of a page does not
+-- depend on the number of dead letters.
+--
+-- Arguments:
+--   queue           Return only dead letters of this queue.
+--   consumer_group  Return only dead letters of this consumer group.
+--   failure_class   Return only dead letters of this class.
+--   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Return only dead letters with this fingerprint.
+--   status          Return only dead letters with this status. all means every status; NULL means pending and approved.
+--   from            Return only dead letters whose message failed at or after this time.
+--   to              Return only dead letters whose message failed before this time.
+--   after           The page_cursor of the last dead letter on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many rows.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
+-- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
+--         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
+-- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_list(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    redacted boolean DEFAULT false
+)
+    RETURNS SETOF queen.dead_letter
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_list';
+
+COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
+'Lists the dead letters that match a filter, newest failure first, page by page.
+Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
+REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
+
+-- functions/dlq_list_json.sql
+
+-- queen.dlq_list_json: does the same as queen.dlq_list, but returns one JSON text.
+--
+-- Arguments:
+--   queue           Return only dead letters of this queue.
+--   consumer_group  Return only dead letters of this consumer group.
+--   failure_class   Return only dead letters of this class.
+--   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Return only dead letters with this fingerprint.
+--   status          Return only dead letters with this status. all means every status; NULL means pending and
+--                   approved.
+--   from            Return only dead letters whose message failed at or after this time.
+--   to              Return only dead letters whose message failed before this time.
+--   after           The value of next on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many dead letters.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
+--                   payload, and payloadBytes, the length of the whole payload.
+-- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
+--         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
+-- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Tables: The same as in queen.dlq_list.
+-- Locks: The same as in queen.dlq_list.
+CREATE FUNCTION queen.dlq_list_json(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
+
+COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
+'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
+Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
+REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
+
+-- functions/dlq_move_v1.sql
+
+-- queen.dlq_move_v1: replays one dead letter, which means that its message is pushed to a queue again.
+--
+-- The function pushes the message to the end of its own or another partition, and deletes the dead letter in the same
+-- transaction. The new message gets the transaction id dlq:<id of the dead letter>, and its count of failures starts at
+-- 0. If the destination queue is encrypted, the message is encrypted, too. If two calls run at the same time, one call
+-- moves the message and the other returns gone. If the destination already has a message with this transaction id, the
+-- dead letter stays.
+--
+-- The name of the function has a version number because programs depend on the form of the result. If the form changes,
+-- there will be a new function.
+--
+-- Arguments:
+--   dlq_id        Id of the dead letter.
+--   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
+--   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
+-- Result: {"result", "queue", "partition", "consumerGroup", "dlqId", "originalTransactionId", "messageId",
+--         "transactionId", "offset"}. The values of result are moved; duplicate (the dead letter stays); gone (no such
+--         dead letter, or already replayed or discarded); redacted (the dead letter stays: its payload is redacted, and
+--         retention has removed the original message).
+-- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
+--         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved).
+-- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
+-- Locks: The dead letter, then the destination partition, until the transaction ends.
+CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_partition text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_move_v1';
+
+COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
+'Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
+Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
+
+-- functions/dlq_note.sql
+
+-- queen.dlq_note: adds a note to a failure that dead letters have in common, for other people who work on it.
+--
+-- The function queen.dlq_failures returns the newest note of each failure. The audit log keeps all notes.
+--
+-- Arguments:
+--   queue           Queue of the dead letters.
+--   consumer_group  Consumer group of the dead letters.
+--   fingerprint     Fingerprint of the failure.
+--   note            The note, at most 2000 characters. An empty note removes the last one.
+-- Errors: QN027 (there is no dead letter with this queue, consumer group and fingerprint); 22023 (note is NULL or too long).
+-- Tables: queen.dlq_tally (read); queen.dlq_event (written).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text, note text)
+    RETURNS void
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    me constant uuid := queen.current_tenant();
+BEGIN
+    IF NOT coalesce(length(note) <= 2000, false) THEN
+        RAISE EXCEPTION 'note must have at most 2000 characters' USING ERRCODE = '22023';
+    END IF;
+    IF NOT EXISTS (SELECT FROM queen.dlq_tally t
+                    WHERE t.tenant = me AND t.queue = $1 AND t.consumer_group = $2 AND t.fingerprint = $3) THEN
+        RAISE EXCEPTION 'no dead letter has this queue, consumer group and fingerprint' USING ERRCODE = 'QN027';
+    END IF;
+    INSERT INTO queen.dlq_event (tenant, actor, action, queue, consumer_group, detail)
+    VALUES (me, queen.actor(), 'failure_noted', $1, $2, jsonb_build_object('fingerprint', $3, 'note', btrim(note)));
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_note(text, text, text, text) IS
+'Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
+Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, ''looking into it'') FROM queen.dlq_failures() LIMIT 1;';
+REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
+
+-- functions/dlq_overtaken.sql
+
+-- queen.dlq_overtaken: part of other functions. Returns the dead letters whose consumer group has already processed later
+-- messages of the same partition, so that a replay breaks the order of the partition.
+--
+-- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
+-- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
+-- counted. The function ignores partitions that the group reads in parallel, because they have no order.
+--
+-- Arguments:
+--   ids  Ids of dead letters.
+-- Result: The id of each of these dead letters that has later messages, and their number.
+-- Tables: queen.dead_letter_record, queen.partition, queen.subscription, queen.cursor, queen.parallel_cursor (read). Reads
+--         all dead letters of the partitions, once.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
+    RETURNS TABLE (id uuid, later bigint)
+    LANGUAGE sql STABLE ROWS 1000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    -- If one partition has nearly all dead letters, the planner expects this of each partition, and would read the whole table.
+    SET enable_seqscan = off
+    AS $$
+    WITH place AS MATERIALIZED (
+        SELECT d.partition_id, d.consumer_group, c.committed
+          FROM (SELECT DISTINCT r.partition_id, r.consumer_group
+                  FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
+          JOIN queen.partition p ON p.partition_id = d.partition_id
+          JOIN queen.subscription g ON g.qid = p.qid AND g.name = d.consumer_group
+         CROSS JOIN LATERAL (SELECT w.committed FROM queen.cursor w
+                              WHERE w.gid = g.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
+         WHERE NOT EXISTS (SELECT FROM queen.parallel_cursor w WHERE w.gid = g.gid AND w.pid = p.pid)),
+    dead AS (
+        -- Do not join with the ids, because the planner could compare each dead letter with each id.
+        SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,
+               p.committed - r.at_offset
+                     - count(*) FILTER (WHERE r.status <> 'replayed')
+                       OVER (PARTITION BY r.partition_id, r.consumer_group ORDER BY r.at_offset DESC
+                             ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS later
+          FROM place p
+         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
+         CROSS JOIN LATERAL (SELECT w.id, w.partition_id, w.consumer_group, w.at_offset, w.status FROM queen.dead_letter_record w
+                              WHERE w.partition_id = p.partition_id AND w.consumer_group = p.consumer_group OFFSET 0) r
+         WHERE r.at_offset <= p.committed)
+    SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
+$$;
+
+COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
+'Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
+Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
+REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
+
+-- functions/dlq_pause_plan.sql
+
+-- queen.dlq_pause_plan: pauses a running replay plan.
+--
+-- If the plan is moving a batch of messages, the call waits until this batch is finished. A batch has at most as many
+-- messages as the plan moves in a tenth of a second.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan is not running); QN023 (the plan has expired).
+-- Tables: queen.replay_plan (updated); queen.dlq_event (written).
+-- Locks: The plan, until the transaction ends.
+CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_pause_plan';
+
+COMMENT ON FUNCTION queen.dlq_pause_plan(uuid) IS
+'Pauses a running replay plan.
+Example: SELECT queen.dlq_pause_plan(plan_id) FROM queen.replay_plans WHERE state = ''running'';';
+REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
+
+-- functions/dlq_payload.sql
+
+-- queen.dlq_payload: returns the decrypted payload of a dead letter. Internal: no role may call this function.
+--
+-- Arguments:
+--   payload       The payload as the dead letter stores it.
+--   is_encrypted  Whether the stored bytes are encrypted.
+-- Result: payload_text is the payload, or the stored text if it cannot be decrypted. payload_json is the payload as
+--         jsonb, or NULL if the payload cannot be decrypted or jsonb cannot represent it.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_payload(payload bytea, is_encrypted boolean, OUT payload_text text, OUT payload_json jsonb)
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_dlq_payload';
+
+COMMENT ON FUNCTION queen.dlq_payload(bytea, boolean) IS
+'Part of other functions: returns the decrypted payload of a dead letter.
+Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;';
+REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
+
+-- functions/dlq_plan.sql
+
+-- queen.dlq_plan: plans a replay of dead letters.
+--
+-- The plan contains the dead letters that exist now. If a replayed message fails again, its new dead letter is not part
+-- of the plan. The plan replays nothing until queen.dlq_run starts it. If one of the queues has the option
+-- requireApproval, another person must first call queen.dlq_approve.
+--
+-- Arguments:
+--   reason        Why the messages failed. Must not be blank.
+--   remediation   How the cause of the failures was repaired, for example the number of a change or ticket. Must not be
+--                 blank.
+--   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
+--                 pending.
+--   filter        Pass a filter instead of ids to replay all pending dead letters that match all keys. The keys are
+--                 queue, consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and
+--                 before to), payload (a jsonpath whose first result is neither missing nor false nor null), and
+--                 overtaken. {"overtaken": "no"} leaves out dead letters whose group has already processed later messages
+--                 of the same partition.
+--   to_queue      Destination queue. NULL means the original queue of each message.
+--   to_partition  Destination partition. NULL means the original partition of each message.
+--   rate          Replay this many messages per second, 0.0001 to 100000.
+--   canary        Replay this many messages first (the canary), and then stop until queen.dlq_widen is called. 0 means
+--                 that the plan replays all messages without a stop.
+--   auto_widen    If true, the plan continues by itself when all messages of the canary are settled and none has failed
+--                 again.
+--   expires_in    After this time, the plan can no longer be approved, started or continued; at most 30 days.
+--   max_records   Refuse the plan if it selects more dead letters than this; at most 1000000.
+--   dry_run       If true, return the plan without storing it.
+--   repair        The corrected payload for the one dead letter in ids. The plan stores only its hash. After the
+--                 approval, call queen.dlq_repair with this payload; queen.dlq_run refuses such a plan.
+-- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
+--         "digest", "expiresAt", "repairHash": hex SHA-256 or null, "sample": up to 5 dead letters}. planId is null for
+--         a dry run. heldElsewhere is the number of dead letters that are also in another plan that has not ended. Only
+--         the first plan replays such a dead letter, and the other plan counts it as gone. A dry run also returns
+--         {"overtaken": {"count", "checked", "sample"}}: the number of dead letters whose group has already processed later
+--         messages of the same partition, and up to 5 of them with the number of these messages, `later`. Only the first
+--         10000 dead letters of the plan are checked, so that a dry run takes at most about a second longer.
+-- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
+--         contains "[REDACTED]").
+-- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
+--         (written).
+-- Locks: No other call waits for the locks of this call.
+CREATE FUNCTION queen.dlq_plan(
+    reason text,
+    remediation text,
+    ids uuid[] DEFAULT NULL,
+    filter jsonb DEFAULT NULL,
+    to_queue text DEFAULT NULL,
+    to_partition text DEFAULT NULL,
+    rate numeric DEFAULT 10,
+    canary int DEFAULT 10,
+    auto_widen boolean DEFAULT false,
+    expires_in interval DEFAULT '24 hours',
+    max_records int DEFAULT 100000,
+    dry_run boolean DEFAULT false,
+    repair json DEFAULT NULL
+)
+    RETURNS jsonb
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me      constant uuid := queen.current_tenant();
+    plan    queen.replay_plan;
+    bad     text;
+    chosen  uuid[];
+    groups  text[];
+    sample  jsonb;
+    queues  jsonb;
+    held    bigint;
+    late    jsonb;
+BEGIN
+    IF btrim(coalesce(dlq_plan.reason, '')) = '' OR btrim(coalesce(dlq_plan.remediation, '')) = '' THEN
+        RAISE EXCEPTION 'reason and remediation must not be blank' USING ERRCODE = '22023';
+    END IF;
+    -- Refuse rates below 0.0001, because the time of the next message would exceed the range of timestamps.
+    IF NOT coalesce(dlq_plan.rate BETWEEN 0.0001 AND 100000, false) THEN
+        RAISE EXCEPTION 'rate must be 0.0001 to 100000 messages a second' USING ERRCODE = '22023';
+    END IF;
+    IF NOT coalesce(dlq_plan.canary >= 0, false) THEN
+        RAISE EXCEPTION 'canary must not be below 0' USING ERRCODE = '22023';
+    END IF;
+    IF NOT coalesce(dlq_plan.max_records BETWEEN 1 AND 1000000, false) THEN
+        RAISE EXCEPTION 'max_records must be 1 to 1000000' USING ERRCODE = '22023';
+    END IF;
+    IF NOT coalesce(expires_in > '0' AND expires_in <= '30 days', false) THEN
+        RAISE EXCEPTION 'expires_in must be above 0 and at most 30 days' USING ERRCODE = '22023';
+    END IF;
+    IF repair IS NOT NULL AND cardinality(ids) IS DISTINCT FROM 1 THEN
+        RAISE EXCEPTION 'a repair is of one record' USING ERRCODE = '22023', HINT = 'Give its id, alone, in ids.';
+    END IF;
+    IF position('[REDACTED]' IN repair::text) > 0 THEN
+        RAISE EXCEPTION 'the payload has redacted values'
+              USING ERRCODE = 'QN002', HINT = 'Take what stands for "[REDACTED]" from its source.';
+    END IF;
+    FOREACH bad IN ARRAY ARRAY[dlq_plan.to_queue, dlq_plan.to_partition] LOOP
+        IF btrim(bad) = '' OR length(bad) > 255 OR bad ~ '[[:cntrl:]]' THEN
+            RAISE EXCEPTION 'the destination has a name that is not allowed' USING ERRCODE = 'QN001';
+        END IF;
+    END LOOP;
+
+    SELECT array_agg(s.id ORDER BY s.n), array_agg(s.consumer_group ORDER BY s.n) INTO chosen, groups
+      FROM queen.dlq_select(me, ids, filter, dlq_plan.max_records + 1) s;
+    IF cardinality(chosen) > dlq_plan.max_records THEN
+        RAISE EXCEPTION 'the plan selects more than % records', dlq_plan.max_records
+              USING ERRCODE = 'QN025', HINT = 'Narrow the filter, or raise max_records.';
+    END IF;
+    chosen := coalesce(chosen, '{}');
+
+    SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.queue, 'records', q.n, 'needsApproval', q.needs)
+                              ORDER BY q.queue), '[]'), coalesce(bool_or(q.needs), false)
+      INTO queues, plan.needs_approval
+      FROM (SELECT r.queue, count(*) AS n, coalesce((
+                     SELECT o.options::jsonb @> '{"requireApproval": true}'
+                       FROM queen.queue o WHERE o.tenant = me AND o.name = r.queue), false) AS needs
+              FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY r.queue) q;
+    SELECT coalesce(jsonb_agg(jsonb_build_object(
+               'dlqId', r.id, 'queue', r.queue, 'partition', r.partition, 'consumerGroup', r.consumer_group,
+               'messageId', r.message_id, 'transactionId', r.transaction_id, 'failureClass', r.failure_class,
+               'errorCode', r.error_code, 'error', r.error, 'failedAt', r.failed_at, 'redaction', r.redaction,
+               -- Leave out long payloads, and encrypted payloads, which not every caller may read.
+               'payload', CASE WHEN NOT r.is_encrypted AND octet_length(r.payload) <= 8192
+                               THEN (queen.dlq_payload(r.payload, false)).payload_json END) ORDER BY c.n), '[]')
+      INTO sample
+      FROM unnest(chosen[1:5]) WITH ORDINALITY c(id, n) JOIN queen.dead_letter_record r ON r.id = c.id;
+
+    -- Do not join with the ids: a new plan is not in the statistics, so the planner could compare each item with each id.
+    SELECT count(*) INTO held
+      FROM (SELECT unnest(chosen)
+            INTERSECT
+            SELECT i.dlq_id
+              FROM queen.replay_plan p JOIN queen.replay_item i ON i.plan_id = p.plan_id AND i.state = 'planned'
+             WHERE p.tenant = me AND p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')
+               AND p.expires_at > clock_timestamp()) shared;
+
+    IF dry_run THEN
+        SELECT jsonb_build_object('overtaken', jsonb_build_object(
+                   'count', count(*), 'checked', least(cardinality(chosen), 10000),
+                   'sample', coalesce(jsonb_agg(jsonb_build_object(
+                       'dlqId', r.id, 'transactionId', r.transaction_id, 'queue', r.queue, 'partition', r.partition,
+                       'consumerGroup', r.consumer_group, 'later', o.later) ORDER BY o.place) FILTER (WHERE r.id IS NOT NULL), '[]')))
+          INTO late
+          FROM (SELECT w.*, row_number() OVER (ORDER BY w.later DESC, w.id) AS place FROM queen.dlq_overtaken(chosen[1:10000]) w) o
+          LEFT JOIN queen.dead_letter_record r ON r.id = o.id AND o.place <= 5;
+    END IF;
+
+    plan.plan_id := gen_random_uuid();
+    plan.tenant := me;
+    plan.state := 'planned';
+    plan.reason := dlq_plan.reason;
+    plan.remediation := dlq_plan.remediation;
+    plan.selection := coalesce(filter, jsonb_build_object('ids', cardinality(ids)));
+    plan.queue := CASE jsonb_array_length(queues) WHEN 0 THEN filter ->> 'queue' WHEN 1 THEN queues -> 0 ->> 'queue' END;
+    plan.to_queue := btrim(dlq_plan.to_queue);
+    plan.to_partition := btrim(dlq_plan.to_partition);
+    plan.rate := dlq_plan.rate;
+    plan.canary := least(dlq_plan.canary, cardinality(chosen));
+    plan.phase := CASE WHEN plan.canary > 0 THEN 'canary' ELSE 'rest' END;
+    plan.auto_widen := coalesce(dlq_plan.auto_widen, false);
+    plan.max_records := dlq_plan.max_records;
+    plan.expires_at := clock_timestamp() + expires_in;
+    plan.planned := cardinality(chosen);
+    plan.repair_hash := encode(sha256(convert_to(repair::text, 'UTF8')), 'hex');
+    plan.planned_by := queen.actor();
+    plan.planned_at := clock_timestamp();
+    plan.digest := queen.replay_digest(plan, chosen);
+    plan.next_n := 0; plan.moved := 0; plan.duplicate := 0; plan.failed := 0; plan.gone := 0; plan.refused := 0;
+    plan.recent_at := '{}'; plan.recent_n := '{}';
+    IF NOT coalesce(dry_run, false) THEN
+        INSERT INTO queen.replay_plan SELECT (plan).*;
+        INSERT INTO queen.replay_item (plan_id, n, dlq_id, consumer_group)
+        SELECT plan.plan_id, c.n - 1, c.id, c.consumer_group
+          FROM ROWS FROM (unnest(chosen), unnest(groups)) WITH ORDINALITY c(id, consumer_group, n);
+        INSERT INTO queen.dlq_event (tenant, actor, action, plan_id, queue, detail)
+        VALUES (me, plan.planned_by, 'plan_created', plan.plan_id, plan.queue, jsonb_build_object(
+            'reason', plan.reason, 'remediation', plan.remediation, 'selection', plan.selection, 'planned', plan.planned,
+            'toQueue', plan.to_queue, 'toPartition', plan.to_partition, 'rate', plan.rate, 'canary', plan.canary,
+            'autoWiden', plan.auto_widen, 'expiresAt', plan.expires_at, 'needsApproval', plan.needs_approval,
+            'digest', plan.digest, 'repairHash', plan.repair_hash, 'heldElsewhere', held));
+    END IF;
+    RETURN jsonb_build_object(
+        'planId', CASE WHEN NOT coalesce(dry_run, false) THEN plan.plan_id END, 'planned', plan.planned,
+        'heldElsewhere', held, 'queues', queues,
+        'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
+        'repairHash', plan.repair_hash, 'sample', sample) || coalesce(late, '{}');
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) IS
+'Plans a replay of dead letters: selects them, their destination and the rate. dlq_run starts the replay.
+Example: SELECT queen.dlq_plan(''warehouse was down'', ''change 4711'', filter => ''{"queue": "orders", "class": "transient"}'', dry_run => true);';
+REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
+
+-- functions/dlq_plan_records.sql
+
+-- queen.dlq_plan_records: lists the dead letters of a replay plan, and what happened to their messages.
+--
+-- Arguments:
+--   plan_id     Id of the replay plan.
+--   with_state  Return only dead letters with this state: planned, moved, duplicate, failed, gone or refused.
+--   after       The column n of the last row on the previous page. NULL returns the first page.
+--   max_rows    Return at most this many rows.
+-- Result: One row for each dead letter, in the order in which the plan replays them.
+-- Errors: QN020 (no such plan); 22023 (negative max_rows).
+-- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.dlq_event, queen.partition, queen.queue,
+--         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_plan_records(plan_id uuid, with_state text DEFAULT NULL, after int DEFAULT NULL, max_rows int DEFAULT 100)
+    RETURNS SETOF queen.replay_record
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 100
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    now    constant timestamptz := clock_timestamp();
+    canary int;
+BEGIN
+    SELECT p.canary INTO canary FROM queen.replay_plan p
+     WHERE p.plan_id = dlq_plan_records.plan_id AND p.tenant = queen.current_tenant();
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'there is no replay plan %', dlq_plan_records.plan_id USING ERRCODE = 'QN020';
+    END IF;
+    IF max_rows < 0 THEN
+        RAISE EXCEPTION 'max_rows must not be below 0' USING ERRCODE = '22023';
+    END IF;
+    RETURN QUERY
+    WITH item AS MATERIALIZED (
+        SELECT i.*, i.state IN ('moved', 'duplicate') AS is_there
+          FROM queen.replay_item i
+         WHERE i.plan_id = dlq_plan_records.plan_id AND i.n > coalesce(after, -1)
+           AND (with_state IS NULL OR i.state = with_state)
+         ORDER BY i.n
+         LIMIT max_rows),
+    -- The dead letters of all destination partitions. Read each partition only once, because it can have many.
+    again AS MATERIALIZED (
+        SELECT r.id, r.partition_id, r.consumer_group, r.at_offset
+          FROM (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there) d
+          JOIN queen.dead_letter_record r ON r.partition_id = d.to_partition_id AND r.consumer_group = d.consumer_group)
+    SELECT i.n, i.dlq_id, r.queue::text, r.partition::text, i.consumer_group::text,
+           coalesce(r.transaction_id, (
+               SELECT e.detail ->> 'originalTransactionId' FROM queen.dlq_event e
+                WHERE e.dlq_id = i.dlq_id AND e.plan_id = i.plan_id AND e.detail ? 'originalTransactionId' LIMIT 1)),
+           i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
+           CASE WHEN NOT i.is_there THEN NULL
+                WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
+                WHEN g.gid IS NULL THEN 'unknown'
+                WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
+                WHEN coalesce(p.upto, c.committed) >= i.at_offset THEN 'processed'
+                WHEN EXISTS (SELECT FROM queen.trimmed m WHERE m.pid = t.pid AND m.upto >= i.at_offset) THEN 'unknown'
+                WHEN p.upto IS NULL AND c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
+                ELSE 'waiting' END,
+           a.id
+      FROM item i
+      LEFT JOIN queen.dead_letter_record r ON r.id = i.dlq_id
+      LEFT JOIN queen.partition t ON t.partition_id = i.to_partition_id
+      LEFT JOIN queen.queue q ON q.qid = t.qid
+      LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
+      LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
+                       AND a.at_offset = i.at_offset
+      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
+      LEFT JOIN LATERAL (SELECT w.upto FROM queen.parallel_cursor w
+                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) p ON true
+      LEFT JOIN LATERAL (SELECT w.lease_id IS NOT NULL AND w.due_at > now AS is_leased FROM queen.delivery w
+                          WHERE w.gid = g.gid AND w.pid = t.pid AND i.at_offset BETWEEN w.first_offset AND w.last_offset
+                          LIMIT 1) d ON p.upto IS NOT NULL
+      LEFT JOIN LATERAL (SELECT w.committed, w.batch_end, w.expires_at FROM queen.cursor w
+                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) c ON true
+     ORDER BY i.n;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) IS
+'Lists the dead letters of a replay plan, and whether their messages were replayed, processed or have failed again.
+Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;';
+REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
+
+-- functions/dlq_plan_status.sql
+
+-- queen.dlq_plan_status: returns the state and the progress of a replay plan.
+--
+-- While a plan runs, the result includes all messages that the plan has already replayed and committed.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan.
+-- Result: {"planId", "state", "phase", "planned", "moved", "duplicate", "failed", "gone", "refused", "remaining",
+--         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
+--         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
+--         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}. state is
+--         planned, approved, running, paused, canary_done (stopped until queen.dlq_widen), done, cancelled or expired.
+--         planned is always the sum of moved, duplicate, failed, gone, refused and remaining. canary describes only the
+--         messages of the canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining",
+--         "failedAgain", "settled", "stillPending"}. errors has up to 5 dead letters that failed or were refused:
+--         [{"dlqId", "state", "error"}]. pausedGroups has the consumer groups that should process the canary but are
+--         paused, so its messages stay pending: [{"queue", "consumerGroup"}].
+-- Errors: QN020 (no such plan).
+-- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_plan_status(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    p      queen.replay_plan;
+    errors jsonb;
+    paused jsonb;
+BEGIN
+    SELECT r.* INTO p FROM queen.replay_plan r
+     WHERE r.plan_id = dlq_plan_status.plan_id AND r.tenant = queen.current_tenant();
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'there is no replay plan %', dlq_plan_status.plan_id USING ERRCODE = 'QN020';
+    END IF;
+    IF p.failed + p.refused > 0 THEN
+        SELECT jsonb_agg(jsonb_build_object('dlqId', i.dlq_id, 'state', i.state, 'error', i.error) ORDER BY i.n) INTO errors
+          FROM (SELECT * FROM queen.replay_item w
+                 WHERE w.plan_id = p.plan_id AND w.state IN ('failed', 'refused') ORDER BY w.n LIMIT 5) i;
+    END IF;
+    IF p.ended_at IS NULL THEN
+        SELECT jsonb_agg(jsonb_build_object('queue', g.queue, 'consumerGroup', g.name) ORDER BY g.queue, g.name) INTO paused
+          FROM (SELECT DISTINCT q.name AS queue, s.name
+                  FROM queen.replay_item i
+                  JOIN queen.partition t ON t.partition_id = i.to_partition_id
+                  JOIN queen.queue q ON q.qid = t.qid
+                  JOIN queen.subscription s ON s.qid = t.qid AND s.name = i.consumer_group AND s.paused_at IS NOT NULL
+                 WHERE i.plan_id = p.plan_id AND i.n < p.canary) g;
+    END IF;
+    RETURN jsonb_build_object(
+        'planId', p.plan_id,
+        'state', CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END,
+        'phase', p.phase, 'planned', p.planned, 'moved', p.moved, 'duplicate', p.duplicate, 'failed', p.failed,
+        'gone', p.gone, 'refused', p.refused, 'remaining', p.planned - p.next_n, 'rate', p.rate,
+        'canary', queen.replay_canary(p.plan_id, p.canary), 'autoWiden', p.auto_widen,
+        'needsApproval', p.needs_approval, 'reason', p.reason, 'remediation', p.remediation, 'selection', p.selection)
+        || jsonb_build_object(
+        'toQueue', p.to_queue, 'toPartition', p.to_partition, 'maxRecords', p.max_records, 'digest', p.digest,
+        'repairHash', p.repair_hash,
+        'plannedBy', p.planned_by, 'plannedAt', p.planned_at, 'approvedBy', p.approved_by, 'approvedAt', p.approved_at,
+        'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
+        'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
+        'pausedGroups', coalesce(paused, '[]'));
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_plan_status(uuid) IS
+'Returns the state and progress of a replay plan, and the results of its canary.
+Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;';
+REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
+
+-- functions/dlq_purge.sql
+
+-- queen.dlq_purge: deletes all dead letters of a queue.
+--
+-- The queue name is required, so no call can delete the dead letters of all queues.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Delete only dead letters of this consumer group.
+-- Result: The number of deleted dead letters.
+-- Errors: QN001 (invalid name).
+-- Tables: queen.dead_letter_record (deleted from).
+-- Locks: The deleted rows, until the transaction ends.
+CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_dlq_purge';
+
+COMMENT ON FUNCTION queen.dlq_purge(text, text) IS
+'Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
+Example: SELECT queen.dlq_purge(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
+
+-- functions/dlq_record_json.sql
+
+-- queen.dlq_record_json: returns one dead letter as JSON.
+--
+-- Arguments:
+--   dlq_id         Id of the dead letter.
+--   redacted       If true, redact an encrypted payload even if the caller may read it.
+--   payload_chars  Return only the beginning of the payload, as in queen.dlq_list_json.
+-- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
+--         does not exist.
+-- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
+-- Tables: queen.dead_letter_record, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_record_json';
+
+COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
+'Returns one dead letter as JSON, or NULL if it does not exist.
+Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
+
+-- functions/dlq_repair.sql
+
+-- queen.dlq_repair: replays a dead letter with a corrected payload.
+--
+-- The corrected message is a new message. The new message has its own id, the transaction id repair:<uuid>, and headers
+-- with the ids of the original message. The dead letter keeps the original payload and gets the status replayed.
+--
+-- Arguments:
+--   dlq_id        Id of the dead letter, which must be pending or approved. If its queue has requireApproval, another
+--                 person must first approve a replay plan for this payload (argument repair of queen.dlq_plan) and
+--                 destination. The repair then completes this plan.
+--   payload       The new payload, any JSON.
+--   reason        Why the payload was changed. Must not be blank.
+--   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
+--   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
+-- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
+-- Errors: QN027 (no such dead letter); QN022 (this payload is not approved); 22023 (blank reason); QN002 (payload is
+--         NULL or contains "[REDACTED]"); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the
+--         destination is encrypted and there is no valid encryption key).
+-- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
+--         tables of queen.push_batch.
+-- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
+CREATE FUNCTION queen.dlq_repair(
+    dlq_id uuid,
+    payload json,
+    reason text,
+    to_queue text DEFAULT NULL,
+    to_partition text DEFAULT NULL
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_repair';
+
+COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) IS
+'Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
+Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLIC;
+
+-- functions/dlq_resume_plan.sql
+
+-- queen.dlq_resume_plan: resumes a paused replay plan.
+--
+-- The plan continues at its normal rate, and does not replay messages faster to make up for the pause.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan is not paused); QN023 (the plan has expired); QN024 (the plan was
+--         changed after it was made or approved); QN025 (the plan has more dead letters than its max_records).
+-- Tables: queen.replay_plan (updated); queen.dlq_event (written).
+-- Locks: The plan, until the transaction ends.
+CREATE FUNCTION queen.dlq_resume_plan(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_resume_plan';
+
+COMMENT ON FUNCTION queen.dlq_resume_plan(uuid) IS
+'Resumes a paused replay plan.
+Example: SELECT queen.dlq_resume_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
+REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
+
+-- functions/dlq_run.sql
+
+-- queen.dlq_run: starts a replay plan.
+--
+-- The background worker, the sidecar (queen's HTTP server) or queen.run_replays then replays the messages. The plan
+-- begins with its canary, a few messages that test the replay.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan was already started or has ended, or is for a repair); QN022 (the plan
+--         needs an approval); QN023 (the plan has expired); QN024 (the plan was changed after it was made or approved);
+--         QN025 (the plan has more dead letters than its max_records).
+-- Tables: queen.replay_plan (updated); queen.dlq_event (written).
+-- Locks: The plan, until the transaction ends.
+CREATE FUNCTION queen.dlq_run(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_run';
+
+COMMENT ON FUNCTION queen.dlq_run(uuid) IS
+'Starts a replay plan, which first replays its canary.
+Example: SELECT queen.dlq_run(plan_id) FROM queen.replay_plans WHERE state = ''approved'';';
+REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
+
+-- functions/dlq_select.sql
+
+-- queen.dlq_select: returns the pending dead letters that a plan or a discard covers. Internal: no role may call it.
+--
+-- Arguments:
+--   of_tenant    Tenant of the dead letters.
+--   ids          Return the dead letters with these ids. The function ignores dead letters that do not exist or are not
+--                pending.
+--   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
+--                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
+--                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
+--                no leaves out dead letters that queen.dlq_overtaken returns.
+--   max_records  Return at most this many records.
+-- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
+-- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
+-- Tables: queen.dlq_tally, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
+    RETURNS TABLE (n bigint, id uuid, consumer_group text)
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    -- The best index depends on the keys of the filter.
+    SET plan_cache_mode = force_custom_plan
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    bad   text;
+    path  jsonpath;
+    kinds uuid[];
+BEGIN
+    IF (ids IS NULL) = (filter IS NULL) THEN
+        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
+    END IF;
+    IF jsonb_typeof(filter) <> 'object' OR filter = '{}' THEN
+        RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
+    END IF;
+    SELECT k.key INTO bad FROM jsonb_each(filter) k
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'from', 'to', 'payload', 'overtaken')
+        OR jsonb_typeof(k.value) <> 'string';
+    IF FOUND THEN
+        RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
+              USING ERRCODE = '22023',
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, from, to, payload and overtaken.';
+    END IF;
+    IF filter ->> 'overtaken' <> 'no' THEN
+        RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
+    END IF;
+    path := (filter ->> 'payload')::jsonpath;
+    -- Translate these keys into kinds of dead letters, because only the kind has an index.
+    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+        kinds := ARRAY(
+            SELECT DISTINCT t.kind FROM queen.dlq_tally t
+             WHERE t.tenant = of_tenant
+               AND (filter ->> 'queue' IS NULL OR t.queue = filter ->> 'queue')
+               AND (filter ->> 'consumerGroup' IS NULL OR t.consumer_group = filter ->> 'consumerGroup')
+               AND (filter ->> 'class' IS NULL OR t.failure_class = filter ->> 'class')
+               AND (filter ->> 'code' IS NULL OR t.error_code = filter ->> 'code')
+               AND (filter ->> 'fingerprint' IS NULL OR t.fingerprint = filter ->> 'fingerprint'));
+    END IF;
+    RETURN QUERY
+    WITH matching AS (
+        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
+          FROM queen.dead_letter_record r
+         WHERE r.tenant = of_tenant AND r.status = 'pending'
+           AND (ids IS NULL OR r.id = ANY (ids))
+           AND (kinds IS NULL OR r.kind = ANY (kinds))
+           AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
+           AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
+           AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
+           AND (filter ->> 'code' IS NULL OR r.error_code = filter ->> 'code')
+           AND (filter ->> 'fingerprint' IS NULL OR r.fingerprint = filter ->> 'fingerprint')
+           AND (filter ->> 'from' IS NULL OR r.failed_at >= (filter ->> 'from')::timestamptz)
+           AND (filter ->> 'to' IS NULL OR r.failed_at < (filter ->> 'to')::timestamptz)
+           -- Check the payload last, because this is slow: it has to be decrypted and parsed.
+           AND CASE WHEN path IS NULL THEN true
+                    ELSE coalesce(jsonb_path_query_first(
+                                      (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
+                                  NOT IN ('false', 'null'), false) END
+         -- Only the filter by overtaken needs all dead letters that match the other keys.
+         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END)
+    SELECT row_number() OVER (ORDER BY s.enqueued_at, s.partition_id, s.at_offset, s.id), s.id,
+           s.consumer_group::text
+      FROM (SELECT m.* FROM matching m
+             WHERE filter ->> 'overtaken' IS NULL
+                OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+             LIMIT max_records) s;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) IS
+'Part of other functions: returns the pending dead letters that match a filter.
+Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, ''{"queue": "orders"}'', 100);';
+REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
+
+-- functions/dlq_selected.sql
+
+-- queen.dlq_selected: returns the ids of the pending dead letters that a replay plan would contain.
+--
+-- Arguments:
+--   ids          The dead letters with these ids, as in queen.dlq_plan.
+--   filter       The pending dead letters that match this filter, as in queen.dlq_plan.
+--   max_records  Return at most this many ids.
+-- Result: The ids.
+-- Errors: 22023 (both or neither of ids and filter; invalid filter).
+-- Tables: queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
+    RETURNS uuid[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT coalesce(array_agg(s.id ORDER BY s.n), '{}') FROM queen.dlq_select(queen.current_tenant(), $1, $2, $3) s
+$$;
+
+COMMENT ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) IS
+'Part of dlq_effect: returns the ids of the pending dead letters that a replay plan would contain.
+Example: SELECT queen.dlq_selected(NULL, ''{"queue": "orders"}'', 100);';
+REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
+
+-- functions/dlq_stats.sql
+
+-- queen.dlq_stats: returns counts, ages and rates of dead letters, by queue and consumer group.
+--
+-- Arguments:
+--   queue           Return only the row of this queue.
+--   consumer_group  Return only the row of this consumer group.
+--   window_minutes  Compute rates over this many full minutes and the current minute; 1 to 60.
+-- Result: One row for each queue and consumer group that has dead letters, or has got new ones in the last
+--         window_minutes.
+-- Errors: 22023 (window_minutes is out of range).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_stats(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    window_minutes int DEFAULT 10
+)
+    RETURNS SETOF queen.dlq_stat
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_dlq_stats';
+
+COMMENT ON FUNCTION queen.dlq_stats(text, text, int) IS
+'Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
+Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
+
+-- functions/dlq_widen.sql
+
+-- queen.dlq_widen: continues a replay plan that has stopped after its canary.
+--
+-- The canary is the first part of a plan, which tests the replay. After the call, the plan replays the remaining
+-- messages at the same rate.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan has not stopped after its canary); QN023 (the plan has expired); QN024
+--         (the plan was changed after it was made or approved); QN025 (the plan has more dead letters than its
+--         max_records).
+-- Tables: queen.replay_plan (updated); queen.dlq_event (written).
+-- Locks: The plan, until the transaction ends.
+CREATE FUNCTION queen.dlq_widen(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_widen';
+
+COMMENT ON FUNCTION queen.dlq_widen(uuid) IS
+'Continues a replay plan that has stopped after its canary.
+Example: SELECT queen.dlq_widen(plan_id) FROM queen.replay_plans WHERE state = ''canary_done'';';
+REVOKE ALL ON FUNCTION queen.dlq_widen(uuid) FROM PUBLIC;
+
+-- functions/drop_consumer_group.sql
+
+-- queen.drop_consumer_group: deletes the cursors (positions) and leases of a consumer group.
+--
+-- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
+-- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
+-- are not deleted.
+--
+-- Arguments:
+--   consumer_group   Name of the consumer group.
+--   queue            Delete cursors and leases only in this queue. NULL means all queues of the tenant.
+--   delete_metadata  Whether to delete the subscription, too.
+-- Result: The number of deleted cursors. A group has one cursor for each partition.
+-- Errors: QN001 (invalid name).
+-- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.drop_consumer_group(
+    consumer_group text,
+    queue text DEFAULT NULL,
+    delete_metadata boolean DEFAULT true
+)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
+
+COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean) IS
+'Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
+Example: SELECT queen.drop_consumer_group(''billing'', ''orders'');';
+REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
+
+-- functions/drop_queue.sql
+
+-- queen.drop_queue: deletes a queue with its messages, timers, partitions, consumer groups, leases and dead letters.
+--
+-- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
+-- commit creates the queue again, like any first push.
+--
+-- Arguments:
+--   queue  Queue name.
+-- Result: true, or false if there is neither a queue nor a timer with this name.
+-- Errors: QN001 (invalid name); 22023 (the transaction is REPEATABLE READ or SERIALIZABLE).
+-- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
+-- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
+--        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
+--        wait for the call.
+CREATE FUNCTION queen.drop_queue(queue text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_drop_queue';
+
+COMMENT ON FUNCTION queen.drop_queue(text) IS
+'Deletes a queue with its messages, consumer groups and dead letters. Returns false if there is no such queue.
+Example: SELECT queen.drop_queue(''orders'');';
+REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
+
+-- functions/due_json.sql
+
+-- queen.due_json: returns for many consumer groups when their next pop may find a message. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Some messages become available only because time passes, for example when a lease expires, and queen.wait_changes
+-- does not report them, because it reports only commits. The function reserves no messages, so another consumer may
+-- receive a message first.
+--
+-- Arguments:
+--   watches  A JSON array of [queue, consumer_group] or [queue, consumer_group, partition]. A consumer_group of null
+--            means __QUEUE_MODE__; a partition of null means any partition.
+-- Result: A JSON array with one element for each watch, in order. 0 means that a pop may find a message now, or that
+--         the function cannot exclude it. A number n means that no message will be available in the next n
+--         milliseconds, so ask again after this time. null means that no message will become available without a
+--         commit, or that the partition does not exist. If the queue or the group does not exist, the result is 0,
+--         because the next pop creates it.
+-- Errors: 22023 (watches is NULL or not such an array).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
+--         (read).
+-- Locks: None.
+CREATE FUNCTION queen.due_json(watches text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_due_json';
+
+COMMENT ON FUNCTION queen.due_json(text) IS
+'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
+Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
+REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
+
+-- functions/find_messages.sql
+
+-- queen.find_messages: finds stored messages by their transaction id or message id, in all partitions.
+--
+-- Arguments:
+--   id        Transaction id or message id.
+--   queue     Search only this queue.
+--   max_rows  Return at most this many messages, the newest ones.
+--   max_ms    Stop after this many milliseconds.
+-- Result: partition_ids and offsets of the messages, for queen.messages_at. complete is false if the time was not enough for
+--         all partitions.
+-- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.find_messages(
+    id text,
+    queue text DEFAULT NULL,
+    max_rows int DEFAULT 20,
+    max_ms int DEFAULT 2000,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT complete boolean
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_find_messages';
+
+COMMENT ON FUNCTION queen.find_messages(text, text, int, int) IS
+'Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
+Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
+REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
+
+-- functions/find_names.sql
+
+-- queen.find_names: finds queues, consumer groups and partitions whose names begin with a text.
+--
+-- Arguments:
+--   prefix    The beginning of the name. Upper and lower case are the same, except for partitions.
+--   max_rows  Return at most this many names of each kind.
+-- Result: {"queues": [name], "groups": [{"queue", "group"}], "partitions": [{"queue", "partition", "partitionId"}]}, sorted by
+--         name.
+-- Tables: queen.queue, queen.subscription, queen.partition (read).
+-- Locks: None.
+CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
+    RETURNS json
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH own AS MATERIALIZED (SELECT q.qid, q.name FROM queen.queue q WHERE q.tenant = queen.current_tenant())
+    SELECT json_build_object(
+               'queues', (SELECT coalesce(json_agg(f.name ORDER BY f.name), '[]')
+                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower($1))
+                                   ORDER BY q.name LIMIT $2) f),
+               'groups', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'group', f.name) ORDER BY f.name, f.queue), '[]')
+                            FROM (SELECT q.name AS queue, s.name FROM own q JOIN queen.subscription s ON s.qid = q.qid
+                                   WHERE starts_with(lower(s.name), lower($1)) ORDER BY s.name, q.name LIMIT $2) f),
+               'partitions', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'partition', f.name, 'partitionId', f.partition_id)
+                                                       ORDER BY f.name, f.queue), '[]')
+                                FROM (SELECT q.name AS queue, p.name, p.partition_id
+                                        FROM own q
+                                       -- The last character of Unicode ends the range, so that the index finds the names.
+                                       CROSS JOIN LATERAL (SELECT p.name, p.partition_id FROM queen.partition p
+                                                            WHERE p.qid = q.qid AND p.name >= $1 AND p.name < $1 || chr(1114111)
+                                                            ORDER BY p.name LIMIT $2) p
+                                       ORDER BY p.name, q.name LIMIT $2) f))
+$$;
+
+COMMENT ON FUNCTION queen.find_names(text, int) IS
+'Finds queues, consumer groups and partitions whose names begin with a text.
+Example: SELECT queen.find_names(''ord'');';
+REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
+
+-- functions/flush.sql
+
+-- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
+--
+-- After the call, the transaction can read its own messages, and its commit is shorter. But the partitions stay locked
+-- until the transaction ends, as after queen.push_batch.
+--
+-- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
+-- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
+-- Tables: The same as in queen.push_batch.
+-- Locks: The same as in queen.push_batch.
+CREATE FUNCTION queen.flush()
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_flush';
+
+COMMENT ON FUNCTION queen.flush() IS
+'Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
+Keeps their partitions locked until the transaction ends.
+Example: SELECT queen.flush();';
+REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
+
+-- functions/group_lag.sql
+
+-- queen.group_lag: returns how far the consumer groups of a queue are behind.
+--
+-- The function reads each partition once for all groups.
+--
+-- Arguments:
+--   queue           Queue name.
+--   prefix          List only partitions whose name begins with this text in the column partition_ids.
+--   max_partitions  List at most this many partitions for each group.
+--   band            List only partitions that distribution counts at this place, from 0.
+-- Result: One row for each consumer group, or one row with consumer_group NULL if the queue has none. distribution contains
+--         seven numbers of partitions that the group reads: those without unsettled messages, and those whose oldest unsettled
+--         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
+--         partitions in which the group is furthest behind, and then those that were written last.
+-- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
+    RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
+                   partition_ids uuid[])
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_group_lag';
+
+COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS
+'Returns how far the consumer groups of a queue are behind, and in how many partitions.
+Example: SELECT consumer_group, pending, distribution FROM queen.group_lag(''orders'');';
+REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
+
+-- functions/help.sql
+
+-- queen.help: lists the functions and views of the extension by task, or describes one of them.
+--
+-- The texts are the comments of the functions and views, which \df+ and \dv+ also show.
+--
+-- Arguments:
+--   name  A function or view, for example push. NULL lists all of them. If there is no function or view with this name,
+--         the result lists those whose comment contains the word.
+-- Result: Lines of text. The description of a function has its arguments, its comment with an example, and the roles
+--         that may call it.
+-- Tables: None. The function reads PostgreSQL's catalog.
+-- Locks: None.
+CREATE FUNCTION queen.help(name text DEFAULT NULL)
+    RETURNS SETOF text
+    LANGUAGE plpgsql STABLE ROWS 100
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+#variable_conflict use_column
+DECLARE
+    word constant text := lower(regexp_replace(btrim(coalesce($1, '')), '^queen\.|\(.*$', '', 'g'));
+    item record;
+BEGIN
+    FOR item IN
+        SELECT p.oid, p.proname, p.prokind, p.proargnames, p.proargmodes, p.proacl, p.proowner,
+               coalesce(p.proallargtypes, p.proargtypes::oid[]) AS types, obj_description(p.oid, 'pg_proc') AS comment,
+               regexp_replace(pg_get_function_result(p.oid), 'queen\.', '', 'g') AS result
+          FROM pg_proc p WHERE p.pronamespace = 'queen'::regnamespace AND p.proname = word
+    LOOP
+        RETURN NEXT CASE item.prokind WHEN 'p' THEN 'CALL ' ELSE '' END || 'queen.' || item.proname || '(';
+        RETURN QUERY
+        SELECT '    ' || quote_ident(item.proargnames[a.n]) || ' ' || format_type(a.type, NULL)
+               || coalesce(' = ' || regexp_replace(pg_get_function_arg_default(item.oid, a.n::int), '::[a-z ]+(\[\])?$', ''), '')
+          FROM unnest(item.types) WITH ORDINALITY a(type, n)
+         WHERE coalesce(item.proargmodes[a.n], 'i') IN ('i', 'b')
+         ORDER BY a.n;
+        RETURN NEXT ')' || coalesce(' returns ' || item.result, '');
+        RETURN NEXT '';
+        RETURN QUERY SELECT regexp_split_to_table(item.comment, E'\n');
+        RETURN QUERY
+        SELECT 'Roles: ' || string_agg(a.grantee::regrole::text, ', ' ORDER BY a.grantee::regrole::text)
+          FROM aclexplode(item.proacl) a WHERE a.grantee <> item.proowner HAVING count(*) > 0;
+        RETURN;
+    END LOOP;
+
+    FOR item IN
+        SELECT c.oid, c.relname, obj_description(c.oid, 'pg_class') AS comment
+          FROM pg_class c WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'v' AND c.relname = word
+    LOOP
+        RETURN NEXT 'view queen.' || item.relname;
+        RETURN NEXT '';
+        RETURN NEXT item.comment;
+        RETURN NEXT '';
+        RETURN QUERY
+        SELECT format('    %-24s %s', a.attname, split_part(col_description(item.oid, a.attnum), '. ', 1))
+          FROM pg_attribute a WHERE a.attrelid = item.oid AND a.attnum > 0 ORDER BY a.attnum;
+        RETURN;
+    END LOOP;
+
+    RETURN QUERY
+    WITH task(n, title, names) AS (VALUES
+        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer'),
+        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
+        (3, 'Look at queues and messages',
+            'status queue_status queues partitions partition_list consumer_groups group_partitions group_lag depths messages message '
+            'read search_messages find_messages tail_messages messages_at message_life message_groups find_names rate history'),
+        (4, 'Change queues and consumer groups',
+            'configure drop_queue seek seek_preview pause_group resume_group set_subscription drop_consumer_group'),
+        (5, 'Handle dead letters',
+            'dlq dlq_move_v1 dlq_delete dlq_delete_row dlq_purge dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions '
+            'dlq_repair dlq_discard dlq_events dlq_ancestry actor record_reveal'),
+        (6, 'Replay many dead letters',
+            'dlq_plan dlq_effect dlq_approve dlq_run dlq_plan_status dlq_plan_records dlq_widen dlq_pause_plan dlq_resume_plan dlq_cancel_plan '
+            'replay_plans run_replays'),
+        (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
+        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant help')),
+    listed(n, title, place, name) AS (
+        SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
+    described(name, comment, acl) AS (
+        SELECT p.proname, obj_description(p.oid, 'pg_proc'), p.proacl FROM pg_proc p WHERE p.pronamespace = 'queen'::regnamespace
+        UNION ALL
+        SELECT c.relname, obj_description(c.oid, 'pg_class'), c.relacl
+          FROM pg_class c WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'v'),
+    found(n, title, place, text) AS (
+        SELECT coalesce(l.n, 99), coalesce(l.title, 'More'), l.place,
+               format('    %-20s %s', d.name, rtrim(split_part(split_part(d.comment, E'\n', 1), '. ', 1), '.'))
+          FROM described d
+          LEFT JOIN listed l ON l.name = d.name
+         WHERE strpos(lower(d.name || ' ' || d.comment), word) > 0
+               -- Functions without a task are public if a role other than queen_sidecar may call them.
+           AND (l.name IS NOT NULL OR d.comment NOT LIKE 'Part of %' AND d.name NOT LIKE '%\_json' AND EXISTS (
+                SELECT FROM aclexplode(d.acl) a WHERE a.grantee <> a.grantor AND a.grantee::regrole::text <> 'queen_sidecar')))
+    SELECT f.text FROM (
+        SELECT n, place, text FROM found
+        UNION ALL
+        SELECT DISTINCT n, 0, title FROM found) f
+     ORDER BY f.n, f.place, f.text;
+
+    IF NOT FOUND THEN
+        RETURN NEXT format('No function, view or comment has the word "%s".', left(word, 64));
+    END IF;
+    RETURN NEXT '';
+    RETURN NEXT 'SELECT queen.help(''push'') describes one function or view.';
+END
+$$;
+
+COMMENT ON FUNCTION queen.help(text) IS
+'Lists the functions and views of queen by task, or describes one of them.
+Example: SELECT queen.help(''push'');';
+REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
+
+-- functions/history.sql
+
+-- queen.history: returns how many messages were pushed and processed in the past, and how far consumer groups were behind.
+--
+-- The history exists for the times in which queen.record_counts was called, which the sidecar, queen's HTTP server, does once
+-- a minute. It covers 30 days, the last 2 days in minutes, and the time before in quarters of an hour.
+--
+-- Arguments:
+--   queue           Return the history of this queue. NULL means all queues together.
+--   consumer_group  Return the history of this group of the queue. NULL means the group that was furthest behind.
+--   "from"          Start of the time range. NULL means an hour before its end.
+--   "to"            End of the time range. NULL means now.
+-- Result: {"step": seconds between two points, "points": [{"at", "in", "out", "waiting", "behind", "failed", "deadLetters"}]}, at
+--         most 400 points, oldest first. in and out are messages per second since the previous point, failed is the number of
+--         new dead letters since then. waiting, behind (in seconds) and deadLetters are the values at this time. If there is no
+--         recent earlier point, because nothing was recorded, a point is missing.
+-- Tables: queen.count_history, queen.queue, queen.subscription (read).
+-- Locks: None.
+CREATE FUNCTION queen.history(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL
+)
+    RETURNS json
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me     constant uuid := queen.current_tenant();
+    until  constant timestamptz := least("to", clock_timestamp());
+    since  constant timestamptz := greatest(coalesce("from", until - interval '1 hour'), until - interval '31 days');
+    -- Only quarters of an hour are older than 2 days.
+    step   constant int := (SELECT min(s) FROM unnest(ARRAY[60, 120, 300, 600, 900, 1800, 3600, 7200]) s
+                             WHERE s >= extract(epoch FROM until - since) / 400
+                               AND (s >= 900 OR since > clock_timestamp() - interval '2 days'));
+    longest_gap constant interval := greatest(make_interval(secs => 2 * step), interval '5 minutes');
+    keys   constant text[] := CASE WHEN $1 IS NULL THEN ARRAY['0'] ELSE ARRAY(
+        SELECT s.gid::text FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid
+         WHERE q.tenant = me AND q.name = $1 AND ($2 IS NULL OR s.name = $2)
+         UNION ALL
+        -- The counts of a queue without groups have the negative key of the queue.
+        SELECT (-q.qid)::text FROM queen.queue q WHERE q.tenant = me AND q.name = $1 AND $2 IS NULL) END;
+BEGIN
+    RETURN (
+        -- Choose the rows before reading their counts, because these are long.
+        WITH chosen AS MATERIALIZED (
+            SELECT max(h.at) AS at FROM queen.count_history h
+             WHERE h.tenant = me AND h.at >= since - longest_gap AND h.at <= until
+             GROUP BY floor(extract(epoch FROM h.at) / step)),
+        recorded AS MATERIALIZED (
+            SELECT h.at, h.counts::jsonb AS counts FROM chosen c JOIN queen.count_history h ON h.tenant = me AND h.at = c.at),
+        value AS (
+            SELECT r.at, max((c ->> 0)::bigint) AS stored, min((c ->> 0)::bigint - (c ->> 1)::bigint) AS settled,
+                   max((c ->> 2)::bigint) AS waiting, max((c ->> 3)::numeric) AS behind, sum((c ->> 4)::bigint) AS filed,
+                   sum((c ->> 5)::bigint) AS open
+              FROM recorded r
+             CROSS JOIN unnest(keys) k
+             CROSS JOIN LATERAL (SELECT r.counts -> k) one(c)
+             WHERE c IS NOT NULL
+             GROUP BY r.at),
+        point AS (
+            SELECT v.*, extract(epoch FROM v.at - lag(v.at) OVER w) AS seconds, v.stored - lag(v.stored) OVER w AS pushed,
+                   v.settled - lag(v.settled) OVER w AS processed, v.filed - lag(v.filed) OVER w AS failed
+              FROM value v WINDOW w AS (ORDER BY v.at))
+        SELECT json_build_object('step', step, 'points', coalesce(json_agg(json_build_object(
+                   'at', p.at, 'in', round(greatest(p.pushed, 0) / p.seconds, 2), 'out', round(greatest(p.processed, 0) / p.seconds, 2),
+                   'waiting', p.waiting, 'behind', p.behind, 'failed', greatest(p.failed, 0), 'deadLetters', p.open) ORDER BY p.at), '[]'))
+          FROM point p
+         WHERE p.at >= since AND p.seconds <= extract(epoch FROM longest_gap));
+END
+$$;
+
+COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
+'Returns how many messages were pushed and processed in the past, and how far consumer groups were behind, for charts.
+Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
+REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
+
+-- functions/maintain.sql
+
+-- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
+--
+-- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
+-- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
+-- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
+-- the call, even if its transaction stays open.
+--
+-- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
+--         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
+--         is true, and the call has changed nothing.
+-- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
+--         (written, deleted from).
+-- Locks: Pushes, pops and acks never wait for the locks of this call.
+CREATE FUNCTION queen.maintain()
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
+    AS 'MODULE_PATHNAME', 'queen_maintain';
+
+COMMENT ON FUNCTION queen.maintain() IS
+'Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
+Example: SELECT queen.maintain();';
+REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
+
+-- functions/message.sql
+
+-- queen.message: returns one stored message by its transaction id.
+--
+-- If several messages have this transaction id, the function returns the newest message.
+--
+-- Arguments:
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+--   jsonb_payload   If false, the column payload is NULL. payload_text always has the payload.
+--   redacted        If true, redact the message as queen.messages does.
+-- Result: The message, as in queen.messages. NULL if the message does not exist.
+-- Errors: QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.transaction_id, queen.subscription,
+--         queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.message(partition_id uuid, transaction_id text, jsonb_payload boolean DEFAULT true,
+                              redacted boolean DEFAULT false)
+    RETURNS queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_message';
+
+COMMENT ON FUNCTION queen.message(uuid, text, boolean, boolean) IS
+'Returns one stored message by its transaction id, or NULL if it does not exist.
+Example: SELECT (queen.message(partition_id, ''order-1'')).* FROM queen.partitions WHERE queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/message_groups.sql
+
+-- queen.message_groups: returns the state of each consumer group for one message.
+--
+-- Arguments:
+--   partition_id  Partition of the message.
+--   at_offset     Offset of the message.
+-- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the group
+--         has not settled. state is one of:
+--           processed    the group has settled the message
+--           in_progress  a consumer of the group has a lease on the message until lease_expires_at
+--           waiting      the message waits for the group
+--           resting      the same, but the group pauses until due_at, because a message has failed
+--           dead_letter  the message is a dead letter of the group, and was not replayed
+--           removed      retention removed the message before the group had settled it
+-- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
+    RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz)
+    LANGUAGE sql STABLE SECURITY DEFINER ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH place AS MATERIALIZED (
+        SELECT p.pid FROM queen.partition p JOIN queen.queue q ON q.qid = p.qid
+         WHERE p.partition_id = $1 AND q.tenant = queen.current_tenant()),
+    dead AS MATERIALIZED (
+        SELECT r.consumer_group FROM queen.dead_letter_record r
+         WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
+    SELECT g.consumer_group, s.state, g.settled + 1,
+           CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
+           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, c.not_before) END
+      FROM place t
+     CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
+      LEFT JOIN LATERAL (SELECT c.committed, c.not_before FROM queen.cursor c
+                          WHERE c.gid = g.gid AND c.pid = g.pid ORDER BY c.seq DESC LIMIT 1) c ON true
+      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
+      LEFT JOIN LATERAL (
+           SELECT p.upto, d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased
+             FROM (SELECT p.upto FROM queen.parallel_cursor p
+                    WHERE p.gid = g.gid AND p.pid = g.pid ORDER BY p.seq DESC LIMIT 1) p
+             LEFT JOIN queen.delivery d ON d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
+            LIMIT 1) w ON true
+     CROSS JOIN LATERAL (
+           SELECT CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
+                       WHEN w.is_leased THEN 'in_progress'
+                       WHEN w.due_at > g.now THEN 'resting'
+                       WHEN w.due_at IS NOT NULL THEN 'waiting'
+                       -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
+                       WHEN $2 <= coalesce(w.upto, c.committed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
+                       WHEN $2 < g.log_start THEN 'removed'
+                       WHEN $2 <= g.held THEN 'in_progress'
+                       WHEN c.not_before > g.now THEN 'resting'
+                       ELSE 'waiting' END AS state) s
+$$;
+
+COMMENT ON FUNCTION queen.message_groups(uuid, bigint) IS
+'Returns what each consumer group has done with one message: processed, in_progress, waiting, resting, dead_letter or removed.
+Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
+
+-- functions/message_life.sql
+
+-- queen.message_life: returns what is known about one message: its content, the state of each consumer group, its dead
+-- letters, replays and traces.
+--
+-- Arguments:
+--   partition_id  Partition of the message.
+--   at_offset     Offset of the message.
+--   redacted      If true, redact the message as queen.messages does.
+-- Result: {"address": {"queue", "partition", "partitionId", "offset"}, "message", "firstOffset", "lastOffset", "groups",
+--         "deadLetters", "events", "copies", "traces"}. NULL if there is neither a message nor a dead letter.
+--         message: null if retention has removed the message. payloadText has at most the first 256000 characters of the
+--         payload; payloadBytes is the length of the whole payload.
+--         problem: {"code", "error"} if the message is damaged, otherwise null.
+--         firstOffset and lastOffset: the stored messages of the partition, or null if the queue was dropped.
+--         groups: {"group", "state", "position", "leaseExpiresAt", "dueAt"} for each group that reads the partition, as in
+--         queen.message_groups. position is the offset of the first message that the group has not settled.
+--         events: entries of the audit log about the dead letters and their replay plans, oldest first.
+--         copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the group of
+--         the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has failed again
+--         remains failed_again after its own replay.
+-- Errors: None.
+-- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.replay_item, queen.trace
+--         (read).
+-- Locks: None.
+CREATE FUNCTION queen.message_life(partition_id uuid, at_offset bigint, redacted boolean DEFAULT false)
+    RETURNS json
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me        constant uuid := queen.current_tenant();
+    -- The actions in the audit log that have stored a copy of a message. Other actions also name a message, such as
+    -- message_cancelled.
+    replays   constant text[] := ARRAY['replay_moved', 'moved', 'repaired'];
+    place     record;
+    message   queen.stored_message;
+    dead      uuid[];
+    oldest    record;
+    problem   json;
+    result    json;
+BEGIN
+    SELECT q.name AS queue, e.* INTO place
+      FROM queen.partition p
+      JOIN queen.queue q ON q.qid = p.qid AND q.tenant = me
+      JOIN queen.partition_extent e ON e.pid = p.pid
+     WHERE p.partition_id = $1;
+    BEGIN
+        SELECT m.* INTO message
+          FROM queen.messages_at(ARRAY[$1], ARRAY[$2], redacted => $3, payload_chars => 256000, jsonb_payload => false) m;
+    EXCEPTION WHEN SQLSTATE 'QN011' OR SQLSTATE 'QN012' THEN
+        problem := json_build_object('code', SQLSTATE, 'error', SQLERRM);
+    END;
+    -- Keep only the ids, because an array of rows would contain copies of the payload.
+    dead := ARRAY(SELECT r.id FROM queen.dead_letter_record r
+                   WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.tenant = me ORDER BY r.failed_at, r.id);
+    SELECT r.queue, r.partition, r.message_id, r.transaction_id INTO oldest FROM queen.dead_letter_record r WHERE r.id = dead[1];
+    IF message.message_id IS NULL AND cardinality(dead) = 0 AND problem IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT json_build_object(
+               'address', json_build_object(
+                   'queue', coalesce(place.queue, oldest.queue), 'partition', coalesce(place.name, oldest.partition),
+                   'partitionId', $1, 'offset', $2),
+               'message', CASE WHEN message.message_id IS NOT NULL THEN json_build_object(
+                   'transactionId', message.transaction_id, 'messageId', message.message_id, 'createdAt', message.created_at,
+                   'producer', message.producer, 'payloadText', message.payload_text,
+                   'payloadBytes', message.payload_bytes, 'headers', message.headers, 'traceId', message.trace_id,
+                   'redacted', message.is_redacted, 'encrypted', message.is_encrypted) END,
+               'problem', problem,
+               'firstOffset', place.log_start,
+               'lastOffset', place.last_offset,
+               'groups', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'group', g.consumer_group, 'state', g.state, 'position', g.first_unsettled,
+                              'leaseExpiresAt', g.lease_expires_at, 'dueAt', g.due_at) ORDER BY g.consumer_group COLLATE "C"), '[]')
+                     FROM queen.message_groups($1, $2) g),
+               'deadLetters', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'id', d.id, 'group', d.consumer_group, 'status', d.status, 'error', d.error,
+                              'class', d.failure_class, 'code', d.error_code, 'fingerprint', d.fingerprint,
+                              'attempts', d.attempts, 'failedAt', d.failed_at) ORDER BY d.failed_at, d.id), '[]')
+                     FROM queen.dead_letter_record d WHERE d.id = ANY (dead)),
+               'events', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'at', e.at, 'action', e.action, 'actor', e.actor, 'planId', e.plan_id, 'dlqId', e.dlq_id,
+                              'reason', coalesce(e.detail ->> 'reason', e.detail ->> 'note')) ORDER BY e.seq), '[]')
+                     FROM (SELECT e.* FROM queen.dlq_event e
+                            WHERE e.dlq_id = ANY (dead) AND e.tenant = me
+                            UNION
+                           SELECT e.* FROM queen.dlq_event e
+                            WHERE e.plan_id IN (SELECT i.plan_id FROM queen.replay_item i
+                                                 WHERE i.dlq_id = ANY (dead))
+                              AND e.dlq_id IS NULL AND e.tenant = me
+                            ORDER BY seq LIMIT 200) e),
+               'copies', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'relation', c.relation, 'queue', c.queue, 'partition', c.partition, 'partitionId', c.partition_id,
+                              'offset', c.at_offset, 'transactionId', c.transaction_id, 'at', c.at,
+                              'now', CASE
+                                  WHEN c.relation = 'replayed_from' THEN NULL
+                                  WHEN c.failed_again
+                                    OR EXISTS (SELECT FROM queen.dead_letter_record r
+                                                WHERE r.partition_id = c.partition_id AND r.at_offset = c.at_offset
+                                                  AND r.consumer_group = c.consumer_group) THEN 'failed_again'
+                                  ELSE coalesce((
+                                      SELECT CASE g.state WHEN 'resting' THEN 'waiting' WHEN 'removed' THEN 'unknown' ELSE g.state END
+                                        FROM queen.message_groups(c.partition_id, c.at_offset) g
+                                       WHERE g.consumer_group = c.consumer_group), 'unknown') END) ORDER BY c.at), '[]')
+                     FROM (SELECT 'replayed_to' AS relation, e.detail ->> 'toQueue' AS queue, e.detail ->> 'toPartition' AS partition,
+                                  (e.detail ->> 'partitionId')::uuid AS partition_id, (e.detail ->> 'offset')::bigint AS at_offset,
+                                  e.detail ->> 'transactionId' AS transaction_id, e.at, e.consumer_group,
+                                  -- The new dead letter may have been deleted, for example because it was replayed, too.
+                                  EXISTS (SELECT FROM queen.replay_item i
+                                           WHERE i.dlq_id = e.dlq_id AND i.plan_id = e.plan_id AND i.failed_again)
+                                  OR EXISTS (SELECT FROM queen.dlq_event f
+                                              WHERE f.detail ->> 'originalMessageId' = e.detail ->> 'messageId'
+                                                AND f.detail ? 'messageId' AND f.tenant = me AND f.action = ANY (replays)
+                                                AND f.consumer_group = e.consumer_group) AS failed_again
+                             FROM queen.dlq_event e
+                            WHERE e.detail ->> 'originalMessageId' = coalesce(message.message_id, oldest.message_id)::text
+                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)
+                            UNION ALL
+                           SELECT 'replayed_from', e.queue, r.partition, r.partition_id, r.at_offset,
+                                  e.detail ->> 'originalTransactionId', e.at, e.consumer_group, false
+                             FROM queen.dlq_event e
+                             LEFT JOIN queen.dead_letter_record r ON r.id = e.dlq_id
+                            WHERE e.detail ->> 'messageId' = coalesce(message.message_id, oldest.message_id)::text
+                              AND e.detail ? 'messageId' AND e.tenant = me AND e.action = ANY (replays)) c),
+               'traces', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'at', t.created_at, 'name', t.event_type, 'data', t.data, 'group', t.consumer_group)
+                              ORDER BY t.created_at, t.id), '[]')
+                     FROM queen.traces($1, coalesce(message.transaction_id, oldest.transaction_id, '')) t))
+      INTO result;
+    RETURN result;
+END
+$$;
+
+COMMENT ON FUNCTION queen.message_life(uuid, bigint, boolean) IS
+'Returns what is known about one message: content, state of each group, dead letters, replays and traces.
+Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
+
+-- functions/messages.sql
+
+-- queen.messages: lists stored messages, newest first.
+--
+-- The function returns all stored messages, consumed or not. Its cost grows with the number of messages that it has to
+-- decode, so pass a queue and a time range if many messages are stored.
+--
+-- Arguments:
+--   queue              Return only messages of this queue.
+--   partition          Return only messages of partitions with this name.
+--   "from"             Return only messages stored at or after this time.
+--   "to"               Return only messages stored before this time.
+--   status             Return only messages with this status: pending, processing, completed or dead_letter. A message
+--                      is completed when all named consumer groups have settled it. The group __QUEUE_MODE__ counts
+--                      only if there is no named group.
+--   max_rows           Return at most this many rows. NULL means all. If the default limit leaves out messages, a
+--                      NOTICE says so.
+--   skip               Skip this many rows first.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false saves
+--                      time and memory, because the payload is not converted to jsonb.
+--   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
+--   partition_ids      Return only messages of the partitions with these ids. The cost does not depend on the number of
+--                      other partitions in the queue.
+--   redacted           If true, redact the payload and the headers as in dead letters of the queue, if its option
+--                      deadLetterPayload is redact or encrypt.
+--   after              Return only the messages that come after this one in the list: its page_cursor.
+--   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
+--                      payload_bytes is the length of the whole payload.
+-- Result: One row for each message.
+-- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
+--         (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.messages(
+    queue text DEFAULT NULL,
+    partition text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    status text DEFAULT NULL,
+    max_rows int DEFAULT 200,
+    skip int DEFAULT 0,
+    jsonb_payload boolean DEFAULT true,
+    max_payload_bytes int DEFAULT NULL,
+    partition_ids uuid[] DEFAULT NULL,
+    redacted boolean DEFAULT false,
+    after text DEFAULT NULL,
+    payload_chars int DEFAULT NULL
+)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 200
+    AS 'MODULE_PATHNAME', 'queen_messages';
+
+COMMENT ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) IS
+'Lists stored messages with their payloads, newest first, without consuming them.
+Example: SELECT * FROM queen.messages(''orders'', "from" => now() - interval ''1 hour'') WHERE payload @> ''{"id": 1}'';';
+REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) FROM PUBLIC;
+
+-- functions/messages_at.sql
+
+-- queen.messages_at: returns the messages with these offsets.
+--
+-- Use this function to read the messages that queen.search_messages, queen.find_messages or queen.tail_messages has found.
+--
+-- Arguments:
+--   partition_ids      The partition of each message.
+--   offsets            The offset of each message.
+--   redacted           If true, redact the messages as queen.messages does.
+--   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
+--                      payload_bytes is the length of the whole payload.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload.
+--   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
+-- Result: One row for each message that exists, in no particular order.
+-- Errors: 22023 (the arrays are NULL or have different lengths, or payload_chars or max_payload_bytes is negative); QN011 (damaged segment);
+--         QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.messages_at(
+    partition_ids uuid[],
+    offsets bigint[],
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    max_payload_bytes int DEFAULT NULL
+)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_messages_at';
+
+COMMENT ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) IS
+'Returns the messages with these partition ids and offsets, without consuming them.
+Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
+REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) FROM PUBLIC;
+
+-- functions/nack.sql
+
+-- queen.nack: reports that a consumer could not process a message.
+--
+-- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
+-- the consumer group. The lease on the partition ends, and all its messages that are not completed are delivered again.
+-- So before the call, complete the messages that were processed before the failed one.
+--
+-- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
+--
+-- Arguments:
+--   lease_id        The lease_id that queen.pop returned.
+--   transaction_id  Transaction id of the message that failed.
+--   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   status          failed, retry or dlq, as in queen.ack.
+--   reason          A short word for the cause of the failure, which the dead letter will contain.
+--   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
+--                   failure is counted. In an ordered partition, later messages wait, too. NULL means that the queue's
+--                   options decide. The status dlq ignores the delay.
+-- Result: One row. success is false if the lease has ended or expired.
+-- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
+--         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
+--         segment); QN012 (unknown segment format).
+-- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
+--         queen.dead_letter_record (written).
+-- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.nack(
+    lease_id uuid,
+    transaction_id text,
+    error text DEFAULT NULL,
+    status text DEFAULT 'failed',
+    reason text DEFAULT NULL,
+    delay interval DEFAULT NULL
+)
+    RETURNS queen.ack_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_nack';
+
+COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
+'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+With a delay, queen delivers it again after that time, whatever retryLimit is.
+In an ordered partition, first acknowledge the messages before the failed one.
+Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
+REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
+
+-- functions/next.sql
+
+-- queen.next: completes the messages of a lease, waits for new messages, and delivers them, in one call.
+--
+-- A consumer needs only this procedure: it passes the lease that it has received from the previous call. The messages of
+-- this lease are completed in the transaction that delivers the next messages. Before the next call, report failed
+-- messages with queen.nack; the next call then completes the others. In an ordered partition, a failure ends the lease, so
+-- first complete the messages before the failed one with queen.ack.
+--
+-- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
+-- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
+-- per message than a pop for each message.
+--
+-- Arguments:
+--   queue           The same as in queen.pop.
+--   consumer_group  The same as in queen.pop.
+--   lease_id        The lease whose messages to complete, or NULL.
+--   messages        Only returns the result; the value that you pass is ignored.
+--   completed       Only returns the result; the value that you pass is ignored.
+--   batch           Return at most this many messages, over all partitions; at least 1.
+--   lease_seconds   The same as in queen.pop.
+--   timeout_ms      Wait at most this many milliseconds for a message.
+--   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
+--                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
+-- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
+--         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,
+--         headers, created_at, delivery_attempt and failures, as in type queen.message. completed is the number of
+--         messages that the call has completed: 0 if the lease had ended or expired, and NULL without a lease.
+-- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
+--         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
+-- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
+-- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
+CREATE PROCEDURE queen.next(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    INOUT lease_id uuid DEFAULT NULL,
+    INOUT messages json DEFAULT NULL,
+    INOUT completed bigint DEFAULT NULL,
+    batch int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    timeout_ms int DEFAULT 30000,
+    gather_ms int DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_next';
+
+COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
+'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
+Not allowed inside a transaction block.
+Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
+REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
+
+-- functions/offset_before.sql
+
+-- queen.offset_before: returns the offset of the last message in a partition that was stored before a given time. The
+-- views use this function.
+--
+-- The views call the function for consumer groups that have not popped from the partition yet. The function uses binary
+-- search, because storage times rise with the offsets. With a subquery instead of a function, the planner would expect
+-- a thousand times as many rows, and spend more time on JIT compilation than on the query.
+--
+-- Arguments:
+--   of_pid    Internal id of the partition.
+--   low       Offset of a message that was stored before start_at.
+--   high      Offset of a later message that was stored at or after start_at.
+--   start_at  The given time.
+-- Result: The offset of this message, or low if the partition belongs to another tenant.
+-- Tables: queen.segment, queen.partition, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
+    RETURNS bigint
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    middle record;
+BEGIN
+    IF NOT EXISTS (SELECT FROM queen.partition p JOIN queen.queue q ON q.qid = p.qid
+                    WHERE p.pid = of_pid AND q.tenant = queen.current_tenant()) THEN
+        RETURN low;
+    END IF;
+    WHILE high - low > 1 LOOP
+        SELECT s.base, s.frames, s.created_at INTO middle
+          FROM queen.segment s
+         WHERE s.pid = of_pid AND s.base <= low + (high - low) / 2
+         ORDER BY s.base DESC LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        IF middle.created_at < start_at THEN
+            low := middle.base + middle.frames - 1;
+        ELSE
+            high := middle.base;
+        END IF;
+    END LOOP;
+    RETURN low;
+END
+$$;
+
+COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
+'Part of the views: returns the offset of the last message of a partition that was stored before a given time.
+Example: SELECT queen.offset_before(1, -1, 100, now());';
+REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
+
+-- functions/oldest_transaction.sql
+
+-- queen.oldest_transaction: returns how long the transaction has been running that holds the oldest snapshot.
+--
+-- While a transaction holds a snapshot, vacuum cannot remove rows that were deleted since, so queen's tables grow. The
+-- function sees the transactions of all users, which the view pg_stat_activity hides from ordinary logins.
+--
+-- Result: The time since the transaction began. NULL if there is none.
+-- Locks: None.
+CREATE FUNCTION queen.oldest_transaction()
+    RETURNS interval
+    LANGUAGE sql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT clock_timestamp() - t.since
+      FROM (SELECT a.xact_start AS since, a.backend_xmin AS xmin FROM pg_stat_activity a
+             WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
+             UNION ALL
+            SELECT p.prepared, p.transaction FROM pg_prepared_xacts p) t
+     ORDER BY age(t.xmin) DESC, t.since
+     LIMIT 1
+$$;
+
+COMMENT ON FUNCTION queen.oldest_transaction() IS
+'Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
+Example: SELECT queen.oldest_transaction();';
+REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
+
+-- functions/partition_list.sql
+
+-- queen.partition_list: lists the partitions of a queue, page by page.
+--
+-- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
+-- partitions and group_partitions compute all partitions of the queue before they return the first partition.
+--
+-- Arguments:
+--   queue           Name of the queue. An unknown queue has no partitions.
+--   consumer_group  Return the position of this group, and only partitions that the group reads. NULL means the slowest
+--                   group in each partition, as in the view partitions.
+--   sort            The order. name: by name. last_write: latest write first. lag: oldest unsettled message first,
+--                   without partitions that have no unsettled messages. last_write and lag read all partitions of the
+--                   queue.
+--   after           Return only partitions whose name comes after this name. For the next page, pass the last name of
+--                   the previous page.
+--   max_rows        Return at most this many rows.
+--   prefix          Return only partitions whose name begins with this text.
+--   partition_ids   Return the partitions with these ids, in this order. The function then ignores the arguments sort, after,
+--                   max_rows and prefix.
+-- Result: The partitions, with the columns of the views partitions and group_partitions.
+-- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.partition_list(
+    queue text,
+    consumer_group text DEFAULT NULL,
+    sort text DEFAULT 'name',
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 1000,
+    prefix text DEFAULT NULL,
+    partition_ids uuid[] DEFAULT NULL
+)
+    RETURNS TABLE (partition text, partition_id uuid, created_at timestamptz, log_start bigint, last_offset bigint,
+                   last_write_at timestamptz, oldest_message_at timestamptz, settled bigint, pending bigint, processing bigint,
+                   lease_id uuid, lease_expires_at timestamptz, oldest_unsettled_at timestamptz)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_partition_list';
+
+COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS
+'Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
+Example: SELECT partition, pending FROM queen.partition_list(''orders'', after => ''customer-17'', max_rows => 100);';
+REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) FROM PUBLIC;
+
+-- functions/pause_group.sql
+
+-- queen.pause_group: pauses a consumer group in one queue.
+--
+-- Until queen.resume_group is called, pops of the group return no messages, and waiting pops continue to wait. The
+-- group's consumers can still acknowledge messages, and renew or release leases. Failures are counted as usual.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
+--   reason          Why the group is paused, cut at 500 bytes. The view queen.consumer_groups shows the reason.
+-- Result: true if the call has paused the group. false if the group was already paused, which does not change the
+--         reason, or if the group has never popped from the queue.
+-- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Tables: queen.subscription (updated); queen.dlq_event (written).
+-- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
+--        group (its first pop) or pauses it (an ack), but not for other pops and acks.
+CREATE FUNCTION queen.pause_group(
+    queue text,
+    consumer_group text,
+    reason text DEFAULT NULL
+)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_pause_group';
+
+COMMENT ON FUNCTION queen.pause_group(text, text, text) IS
+'Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
+Example: SELECT queen.pause_group(''orders'', ''billing'', ''the payment provider is down'');';
+REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
+
+-- functions/pop.sql
+
+-- queen.pop: delivers messages of a queue to a consumer group, under a lease.
+--
+-- Messages of a partition are delivered in order, starting with the first message that the group has not completed.
+-- While the lease lasts, no other consumer of the group receives messages of that partition. Acknowledge the messages
+-- with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not acknowledged before the lease
+-- expires, they are delivered again. All messages of one call share one lease_id.
+--
+-- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
+-- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
+-- it from its start. The group __QUEUE_MODE__ always starts with the oldest message.
+--
+-- A pop without partition creates the queue if it does not exist. A pop with partition creates neither queue nor
+-- partition, but subscribes the group.
+--
+-- If the transaction rolls back, the pop has no effect, and the delivery does not count towards retryLimit or
+-- maxDeliveries. If you process messages in the transaction of the pop, do the work in a savepoint, and call queen.nack
+-- if it fails. The lease cannot expire during the transaction of the pop.
+--
+-- Arguments:
+--   queue              Queue name: 1 to 255 characters, not blank, no control characters.
+--   consumer_group     Name of the consumer group. Each group receives every message. __QUEUE_MODE__ means the group of
+--                      consumers that do not name a group.
+--   batch              Return at most this many messages, over all partitions; at least 1.
+--   partition          Read only this partition. NULL means any partition with messages.
+--   max_partitions     Read at most this many partitions. 0 or less means no limit.
+--   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
+--   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
+--                      the messages are lost.
+--   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
+--                      by default.
+--   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false
+--                      avoids the conversion of payloads to jsonb, which is about half the cost of a large pop.
+--   conflation         If true, and this call subscribes the group, the group conflates: it gets only the newest
+--                      message of each partition, and completing that message completes all messages before it. A group
+--                      can never change between conflating and not conflating. Conflation is not allowed for
+--                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
+--                      subscribed.
+-- Result: The messages, partition by partition, in order. No rows if no message can be delivered now.
+-- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
+--         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
+--         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
+--         partition skips the damaged partition for a minute, with a WARNING).
+-- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
+--        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
+--        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
+--        return no messages of this queue until the transaction ends.
+CREATE FUNCTION queen.pop(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    partition text DEFAULT NULL,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    conflation boolean DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop';
+
+COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
+'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
+A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
+A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
+Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
+REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/pop_json.sql
+
+-- queen.pop_json: does the same as queen.pop, but returns JSON text. Made for the sidecar, queen's HTTP server.
+--
+-- Arguments:
+--   queue              The same as in queen.pop.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   partition          The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+--   max_bytes          Return at most this many bytes of messages; at least 1. The call always returns the first
+--                      message, and the next pop returns the messages that did not fit. The size of a message is the
+--                      size of its stored payload, headers, transaction id and producer, plus 64 to 100 bytes. NULL
+--                      means about 64 MiB.
+-- Result: A JSON object with leaseId and batches. Each batch is for one partition and has queue, partition,
+--         partitionId, consumerGroup, deliveryAttempt and segments. Each segment has createdAt, messages, and the
+--         offset of its first message. Each message has id, data (the payload, byte for byte) and, if present,
+--         transactionId (unless it equals id), traceId, producerSub, headers and isEncrypted. The object has conflation
+--         true if the group conflates, or will conflate once it is subscribed. The object has conflationConflict true
+--         if the argument conflation differs from the group's setting. The object has subscribed false if the group is
+--         not subscribed yet, because the partition does not exist, or because another transaction is creating the
+--         queue or subscribing the group.
+-- Errors: The same as in queen.pop.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_json(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    partition text DEFAULT NULL,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    conflation boolean DEFAULT NULL,
+    max_bytes int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_pop_json';
+
+COMMENT ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) IS
+'pop with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.pop_json(''orders'', ''billing'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
+
+-- functions/pop_matching.sql
+
+-- queen.pop_matching: delivers messages of all queues of a namespace or task to a consumer group.
+--
+-- The function works like queen.pop, but delivers messages of all queues whose options namespace and task have the
+-- given values, including queues that are created later.
+--
+-- Arguments:
+--   namespace          Read only queues whose option namespace has exactly this value.
+--   task               Read only queues whose option task has exactly this value. Pass namespace, task or both.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   jsonb_payload      The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+-- Result: The same as in queen.pop.
+-- Errors: The same as in queen.pop; 22023 (neither namespace nor task). If a partition has a damaged segment, pops skip
+--         this partition for a minute, and raise a WARNING.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_matching(
+    namespace text DEFAULT NULL,
+    task text DEFAULT NULL,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    conflation boolean DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_matching';
+
+COMMENT ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) IS
+'Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
+Example: SELECT * FROM queen.pop_matching(namespace => ''shop'', consumer_group => ''audit'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/pop_matching_json.sql
+
+-- queen.pop_matching_json: does the same as queen.pop_matching, but returns JSON text. Made for the sidecar, queen's
+-- HTTP server.
+--
+-- Arguments:
+--   namespace          The same as in queen.pop_matching.
+--   task               The same as in queen.pop_matching.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+--   max_bytes          The same as in queen.pop_json.
+-- Result: The same as in queen.pop_json. subscribed is false if the group is not subscribed to any matching queue yet.
+-- Errors: The same as in queen.pop_matching.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_matching_json(
+    namespace text DEFAULT NULL,
+    task text DEFAULT NULL,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    conflation boolean DEFAULT NULL,
+    max_bytes int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_pop_matching_json';
+
+COMMENT ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) IS
+'pop_matching with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.pop_matching_json(namespace => ''shop'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
+
+-- functions/process_once.sql
+
+-- queen.process_once: returns whether a consumer processes a message for the first time.
+--
+-- The call stores an entry that the consumer has processed the message. If the caller's transaction rolls back, the
+-- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
+-- the first. The second call returns false if the first transaction commits, and true if the first transaction rolls
+-- back. In a REPEATABLE READ or SERIALIZABLE transaction, the second call may fail with a serialization error instead,
+-- and the caller must try again.
+--
+-- Arguments:
+--   consumer    Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
+--   message_id  An id that stays the same when the message is delivered again. For a replayed message, pass its header
+--               x-causation-id.
+-- Result: true for the first call, false for later calls. Maintenance deletes the entry after
+--         queen.processed_message_days days.
+-- Errors: QN001 (invalid consumer name); 22023 (message_id is NULL).
+-- Tables: queen.processed_message (inserted into).
+-- Locks: The entry for this consumer and message, until the transaction ends.
+CREATE FUNCTION queen.process_once(consumer text, message_id uuid)
+    RETURNS boolean
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+#variable_conflict use_variable
+BEGIN
+    IF btrim(coalesce(consumer, '')) = '' OR length(consumer) > 255 OR consumer ~ '[[:cntrl:]]' THEN
+        RAISE EXCEPTION 'the consumer name must have 1 to 255 characters, not be blank and have no control characters'
+              USING ERRCODE = 'QN001';
+    END IF;
+    IF message_id IS NULL THEN
+        RAISE EXCEPTION 'message_id must not be NULL' USING ERRCODE = '22023';
+    END IF;
+    INSERT INTO queen.processed_message AS m (tenant, consumer, message_id)
+    VALUES (queen.current_tenant(), consumer, message_id)
+        ON CONFLICT DO NOTHING;
+    RETURN FOUND;
+END
+$$;
+
+COMMENT ON FUNCTION queen.process_once(text, uuid) IS
+'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
+Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
+
+-- functions/push.sql
+
+-- queen.push: stores one message in a queue when the caller's transaction commits, or later.
+--
+-- If the transaction or its savepoint rolls back, the message is not stored. The session keeps its pushes in memory
+-- until the commit, so pushes, pops and acks of other sessions do not wait for an open transaction. All pushes of a
+-- transaction to one partition are stored together and in order.
+--
+-- A message is a duplicate if its partition already has a message with the same transaction id within the queue's
+-- dedupWindowSeconds. The push does not store a duplicate. If two transactions push the same transaction id at the same
+-- time, the duplicate is found only at commit. queen then drops the duplicate without an error, and counts it in the
+-- column duplicates_dropped of the view queen.queues. With unique_until => 'started', queen always decides at commit: if
+-- a consumer has got the other message by then, queen stores this one, although the call has returned 'duplicate'.
+--
+-- The first push to a queue or partition creates this queue or partition.
+--
+-- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
+-- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
+-- duplicates. Until then, queen.cancel_timer can cancel it.
+--
+-- Arguments:
+--   queue           Queue name: 1 to 255 characters, not blank, no control characters.
+--   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
+--                   order of keys; use queen.push_batch to keep the payload byte for byte.
+--   partition       Messages of one partition are delivered in order. The number of consumers of a group that can work
+--                   at the same time is at most the number of partitions.
+--   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
+--   trace_id        An id that consumers get unchanged.
+--   headers         A JSON object that consumers get unchanged.
+--   delay           Store the message this long after the call, at most queen.timer_horizon_days. Zero or a negative
+--                   delay means as soon as possible after the commit.
+--   deliver_at      Store the message at this time. Only one of delay and deliver_at can be given.
+--   timer_key       Name of the timer, 1 to 512 bytes. If the queue has a timer with this key, the call replaces its
+--                   message. Requires delay or deliver_at. NULL means the message id.
+--   unique_until    Until when another message with this transaction id is a duplicate, instead of dedupWindowSeconds:
+--                   'settled' (until all consumer groups have completed the message, or it is a dead letter) or
+--                   'started' (until a consumer has got it). NULL means dedupWindowSeconds. Groups that have only popped
+--                   from other, named partitions do not count.
+-- Result: One row. partition_id and offset are NULL, because queen assigns them later. For a duplicate, the row
+--         describes the message that is already stored.
+-- Errors: QN001 (invalid name or timer_key); QN002 (payload is NULL, or headers are not an object); QN003 (payload
+--         larger than queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN009, QN010 (the
+--         queue is encrypted and there is no valid encryption key); QN030 (the time is too far away); 22007 (the queue
+--         has deadlines, and the header x-deadline is not a timestamp); 22023 (delay and deliver_at, or timer_key
+--         without them). After an error, no message is stored.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
+--         commit); with delay or deliver_at only queen.timer.
+-- Locks: None before the commit. During the commit, the rows of the partitions, in ascending order. With timer_key, the
+--        row of the timer, until the transaction ends. With unique_until => 'started', a duplicate keeps the consumers of
+--        its partition waiting during the commit, because they would otherwise miss the changes of this transaction.
+CREATE FUNCTION queen.push(
+    queue text,
+    payload jsonb,
+    partition text DEFAULT 'Default',
+    transaction_id text DEFAULT NULL,
+    trace_id uuid DEFAULT NULL,
+    headers jsonb DEFAULT NULL,
+    delay interval DEFAULT NULL,
+    deliver_at timestamptz DEFAULT NULL,
+    timer_key text DEFAULT NULL,
+    unique_until text DEFAULT NULL
+)
+    RETURNS queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10
+    AS 'MODULE_PATHNAME', 'queen_push';
+
+COMMENT ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) IS
+'Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
+Needs no setup: the first push creates the queue and the partition.
+Example: SELECT * FROM queen.push(''orders'', ''{"id": 1}'', partition => ''customer-7'', transaction_id => ''order-1'');
+Example: SELECT * FROM queen.push(''reminders'', ''{"invoice": 7}'', delay => ''14 days'', timer_key => ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
+
+-- functions/push_batch.sql
+
+-- queen.push_batch: stores messages from a JSON array immediately instead of at commit.
+--
+-- The result has the offsets of the messages, and the function keeps payloads byte for byte. The partitions stay locked
+-- until the transaction ends, so call this function in autocommit mode or just before the commit. Each call locks its
+-- partitions in the same global order, so two calls of this function cannot deadlock.
+--
+-- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
+--
+-- Arguments:
+--   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
+--          required. Unknown keys are ignored.
+-- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
+--         partition and offset of the stored message.
+-- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
+--         queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN008 (items is not an array of
+--         such objects); QN009, QN010 (the queue is encrypted and there is no valid encryption key); 22P02 (traceId is
+--         not a UUID). After an error, no message is stored.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
+-- Locks: The rows of the partitions, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.push_batch(items json)
+    RETURNS SETOF queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_push_batch';
+
+COMMENT ON FUNCTION queen.push_batch(json) IS
+'Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
+Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
+Example: SELECT * FROM queen.push_batch(''[{"queue": "orders", "payload": {"id": 1}}]'');';
+REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
+
+-- functions/push_batch_json.sql
+
+-- queen.push_batch_json: does the same as queen.push_batch, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Arguments:
+--   items  The same as in queen.push_batch, with the additional key producer, a string or null: the name of the client
+--          that has sent the message. The caller must have authenticated this client. queen.push_batch ignores the key
+--          producer.
+-- Result: A JSON array with one object for each item: messageId, offset and, for a duplicate, duplicate true.
+-- Errors: The same as in queen.push_batch; QN008 also if producer is not a string or has control characters.
+-- Tables: The same as in queen.push_batch.
+-- Locks: The same as in queen.push_batch.
+CREATE FUNCTION queen.push_batch_json(items text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_push_batch_json';
+
+COMMENT ON FUNCTION queen.push_batch_json(text) IS
+'push_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.push_batch_json(''[{"queue": "orders", "payload": {"id": 1}}]'');';
+REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
+
+-- functions/push_many.sql
+
+-- queen.push_many: stores several messages in one partition when the caller's transaction commits.
+--
+-- The call has the same effect as one queen.push for each payload.
+--
+-- Arguments:
+--   queue            Queue name: 1 to 255 characters, not blank, no control characters.
+--   payloads         The messages, in order: an array with one dimension and no NULL element.
+--   partition        The partition in which all messages are stored.
+--   transaction_ids  Ids for finding duplicates, one for each payload. If the array or an element is NULL, the message
+--                    id is used.
+-- Result: One row for each payload, in order, as in queen.push.
+-- Errors: The same as in queen.push; 22023 (the arrays have different lengths).
+-- Tables: The same as in queen.push.
+-- Locks: The same as in queen.push.
+CREATE FUNCTION queen.push_many(
+    queue text,
+    payloads jsonb[],
+    partition text DEFAULT 'Default',
+    transaction_ids text[] DEFAULT NULL
+)
+    RETURNS SETOF queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_push_many';
+
+COMMENT ON FUNCTION queen.push_many(text, jsonb[], text, text[]) IS
+'Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
+Example: SELECT * FROM queen.push_many(''orders'', ARRAY[''{"id": 1}'', ''{"id": 2}'']::jsonb[]);';
+REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
+
+-- functions/queue_status.sql
+
+-- queen.queue_status: returns the consumer groups of a queue, and how far one of them is behind in the partitions.
+--
+-- The cost grows with the number of partitions and groups: about a second for 100,000 partitions.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Show the partitions as this group sees them. NULL means the group that is furthest behind.
+--   sort            The order of the partitions. lag: oldest unsettled message first. name: by name.
+--   prefix          List only partitions whose name begins with this text.
+--   after           List only partitions whose name comes after this name; only with sort => 'name'.
+--   max_rows        List at most this many partitions.
+--   band            List only partitions that distribution counts at this place, from 0. The order is then always lag.
+-- Result: {"queue", "group", "total", "next", "distribution", "partitions", "groups", "options"}.
+--         total: the number of partitions of the queue.
+--         next: the value of after for the next page. null if there is none, or with sort => 'lag'.
+--         distribution: how many of the partitions that the group reads are caught up, less than 1 second behind, 10 seconds,
+--         1 minute, 10 minutes, 1 hour, and longer.
+--         partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters", "lastMessageAt"}.
+--         groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy", "pausedAt",
+--         "pausedReason"}, those that are furthest behind first.
+-- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
+--         queen.dead_letter_record, queen.dlq_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.queue_status(
+    queue text,
+    consumer_group text DEFAULT NULL,
+    sort text DEFAULT 'lag',
+    prefix text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 50,
+    band int DEFAULT NULL
+)
+    RETURNS json
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me     constant uuid := queen.current_tenant();
+    now    constant timestamptz := clock_timestamp();
+    this   queen.queue;
+    result json;
+BEGIN
+    SELECT q.* INTO this FROM queen.queue q WHERE q.tenant = me AND q.name = $1;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'there is no queue "%"', left($1, 64) USING ERRCODE = 'QN013';
+    END IF;
+    IF NOT coalesce($3 IN ('lag', 'name'), false) OR $3 = 'lag' AND $5 IS NOT NULL THEN
+        RAISE EXCEPTION 'sort must be lag, or name if after is given' USING ERRCODE = '22023';
+    END IF;
+    WITH lag AS MATERIALIZED (
+        SELECT l.*, round(coalesce(extract(epoch FROM now - l.oldest_unsettled_at), 0), 1) AS behind,
+               row_number() OVER (ORDER BY l.oldest_unsettled_at, l.consumer_group) AS rank
+          FROM queen.group_lag($1, $4, $6, $7) l),
+    chosen AS MATERIALIZED (
+        SELECT l.* FROM lag l WHERE l.consumer_group = $2 OR $2 IS NULL AND l.rank = 1),
+    page AS MATERIALIZED (
+        SELECT l.*
+          FROM chosen c
+         CROSS JOIN LATERAL queen.partition_list(
+               $1, c.consumer_group, after => $5, prefix => $4, max_rows => $6,
+               partition_ids => CASE WHEN $3 = 'lag' OR $7 IS NOT NULL THEN c.partition_ids END) WITH ORDINALITY l)
+    SELECT json_build_object(
+               'queue', this.name,
+               'group', coalesce($2, (SELECT c.consumer_group FROM chosen c)),
+               'total', (SELECT count(*) FROM queen.partition p WHERE p.qid = this.qid),
+               'next', CASE WHEN $3 = 'name' AND $7 IS NULL THEN (SELECT p.partition FROM page p WHERE p.ordinality = $6) END,
+               'distribution', coalesce((SELECT c.distribution FROM chosen c), '{0,0,0,0,0,0,0}'),
+               'partitions', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'partition', p.partition, 'partitionId', p.partition_id, 'waiting', p.pending, 'inProgress', p.processing,
+                              'behindSeconds', round(coalesce(extract(epoch FROM now - p.oldest_unsettled_at), 0), 1),
+                              'deadLetters', d.n, 'lastMessageAt', p.last_write_at) ORDER BY p.ordinality), '[]')
+                     FROM page p
+                    CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
+                                         WHERE r.partition_id = p.partition_id AND r.status IN ('pending', 'approved')) d),
+               'groups', (
+                   SELECT coalesce(json_agg(json_build_object(
+                              'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
+                              'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
+                              'pausedReason', s.pause_reason,
+                              'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
+                                  SELECT e.actor FROM queen.dlq_event e
+                                   WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name
+                                     AND e.consumer_group = s.name ORDER BY e.seq DESC LIMIT 1) END) ORDER BY l.rank), '[]')
+                     FROM lag l
+                     JOIN queen.subscription s ON s.qid = this.qid AND s.name = l.consumer_group
+                     LEFT JOIN (SELECT t.consumer_group, sum(t.n) AS n FROM queen.dlq_tally t
+                                 WHERE t.tenant = me AND t.queue = this.name AND t.status IN ('pending', 'approved')
+                                 GROUP BY t.consumer_group) d ON d.consumer_group = s.name),
+               'options', this.options::json)
+      INTO result;
+    RETURN result;
+END
+$$;
+
+COMMENT ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) IS
+'Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
+Example: SELECT queen.queue_status(''orders'') -> ''distribution'';';
+REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) FROM PUBLIC;
+
+-- functions/rate.sql
+
+-- queen.rate: counts the messages of a queue by the time at which they were stored, for example for a plot.
+--
+-- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
+-- partitions and of buckets that have messages.
+--
+-- Arguments:
+--   queue   Queue name.
+--   since   Start of the time range.
+--   bucket  Length of a bucket, at least 1 second. Buckets are counted from midnight of the day of since, in the
+--           session's time zone. So buckets of an hour begin at full hours, and the first one may begin before since.
+--   until   End of the time range. The last bucket may end after it.
+-- Result: One row for each bucket, in order: its start, and the number of messages that were stored in it. The number
+--         is 0 if there were none, or if retention has deleted them.
+-- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
+--         or the time range has more than 100000 buckets).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.rate(
+    queue text,
+    since timestamptz DEFAULT now() - interval '1 hour',
+    bucket interval DEFAULT '1 minute',
+    until timestamptz DEFAULT now()
+)
+    RETURNS TABLE ("time" timestamptz, messages bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
+    AS 'MODULE_PATHNAME', 'queen_rate';
+
+COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS
+'Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
+Example: SELECT * FROM queen.rate(''orders'', now() - interval ''1 day'', ''1 hour'');';
+REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM PUBLIC;
+
+-- functions/read.sql
+
+-- queen.read: reads the messages of a partition in order, without consuming them.
+--
+-- The function takes no lease and changes no group's position, so it is useful for audits and exports.
+--
+-- Arguments:
+--   partition_id  Id of the partition.
+--   from_offset   First offset to return. If retention has deleted this message, the first row is the oldest stored
+--                 message. 0 means the beginning of the partition.
+--   max_rows      Return at most this many rows.
+-- Result: The messages in the order of their offsets. No rows if the partition does not exist.
+-- Errors: 22023 (from_offset or max_rows is negative); QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.read(partition_id uuid, from_offset bigint, max_rows int DEFAULT 100)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_read';
+
+COMMENT ON FUNCTION queen.read(uuid, bigint, int) IS
+'Reads the messages of a partition in order, starting at an offset, without consuming them.
+Example: SELECT r.* FROM queen.partitions p, queen.read(p.partition_id, 0) r WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
+
+-- functions/record_counts.sql
+
+-- queen.record_counts: records the message counts of all consumer groups, for queen.history. The sidecar, queen's HTTP server,
+-- calls this function once a minute.
+--
+-- The function keeps one row a minute for 2 days, and one row for each quarter of an hour for 30 days. It does nothing if there
+-- is a row for this minute, or if another session is recording. If recording takes longer than 6 seconds, the function pauses
+-- for ten times as long.
+--
+-- Arguments:
+--   all_tenants  If true, record the counts of all tenants instead of the current one.
+-- Tables: Those of queen.depths; queen.dlq_tally (read); queen.count_history (written).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.record_counts(all_tenants boolean DEFAULT false)
+    RETURNS void
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+DECLARE
+    -- A row has at most this many groups: first those with waiting messages, then those with the most messages.
+    max_groups  constant int := 1000;
+    -- Transactions that create a dead letter can commit this much later, and are still counted.
+    max_delay   constant interval := '10 minutes';
+    session_tenant constant text := coalesce(current_setting('queen.tenant', true), '');
+    this_minute constant timestamptz := date_trunc('minute', clock_timestamp());
+    tenants     uuid[];
+    me          uuid;
+    began       timestamptz;
+    all_counts  text;
+BEGIN
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('queen.record_counts', 0)) THEN
+        RETURN;
+    END IF;
+    tenants := ARRAY(SELECT DISTINCT q.tenant FROM queen.queue q
+                      WHERE (all_tenants OR q.tenant = queen.current_tenant())
+                        AND NOT EXISTS (SELECT FROM queen.count_history h
+                                         WHERE h.tenant = q.tenant
+                                           AND h.at > this_minute - greatest(interval '1 minute', 10 * h.took)));
+    FOREACH me IN ARRAY tenants LOOP
+        began := clock_timestamp();
+        PERFORM set_config('queen.tenant', me::text, true);
+        WITH previous AS MATERIALIZED (
+            SELECT h.at, h.counts::jsonb AS counts FROM queen.count_history h WHERE h.tenant = me ORDER BY h.at DESC LIMIT 1),
+        depth AS MATERIALIZED (
+            SELECT d.queue, d.consumer_group, d.settled + d.total_lag AS stored, d.total_lag, d.pending,
+                   round(coalesce(extract(epoch FROM began - d.oldest_unsettled_at), 0)) AS behind,
+                   count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups
+              FROM queen.depths() d),
+        dead AS MATERIALIZED (
+            -- Do not compare the numbers of existing dead letters, because some may have been deleted. dlq_tally has the
+            -- number of new dead letters in each minute of the last hour.
+            SELECT t.queue, t.consumer_group,
+                   coalesce(sum(t.filed) FILTER (WHERE t.minute >= (SELECT p.at FROM previous p) - max_delay), 0) AS since_previous,
+                   coalesce(sum(t.filed) FILTER (WHERE t.minute >= this_minute - max_delay), 0) AS recent,
+                   coalesce(sum(t.n) FILTER (WHERE t.status IN ('pending', 'approved')), 0) AS open
+              FROM queen.dlq_tally t WHERE t.tenant = me GROUP BY t.queue, t.consumer_group),
+        counted AS (
+            SELECT coalesce(s.gid, -q.qid) AS key, d.stored, d.total_lag, d.pending, d.behind,
+                   coalesce(f.since_previous, 0) AS since_previous, coalesce(f.recent, 0) AS recent, coalesce(f.open, 0) AS open
+              FROM depth d
+              JOIN queen.queue q ON q.tenant = me AND q.name = d.queue
+              LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
+              LEFT JOIN dead f ON f.queue = d.queue AND f.consumer_group = d.consumer_group
+             WHERE d.consumer_group IS NOT NULL OR d.groups = 0
+             ORDER BY d.pending > 0 DESC, d.stored DESC
+             LIMIT max_groups)
+        SELECT json_object_agg(c.key, json_build_array(
+                   c.stored, c.total_lag, c.pending, c.behind,
+                   coalesce((p.last ->> 4)::bigint, 0) + greatest(c.since_previous - coalesce((p.last ->> 6)::bigint, 0), 0),
+                   c.open, c.recent))
+          INTO all_counts
+          FROM (SELECT * FROM counted
+                 UNION ALL
+                SELECT 0, sum(d.stored), sum(d.total_lag), sum(d.pending), max(d.behind),
+                       (SELECT coalesce(sum(f.since_previous), 0) FROM dead f), (SELECT coalesce(sum(f.recent), 0) FROM dead f),
+                       (SELECT coalesce(sum(f.open), 0) FROM dead f)
+                  FROM depth d WHERE d.consumer_group IS NULL) c
+          LEFT JOIN LATERAL (SELECT p.counts -> c.key::text AS last FROM previous p) p ON true;
+        INSERT INTO queen.count_history (tenant, at, took, counts) VALUES (me, this_minute, clock_timestamp() - began, all_counts);
+    END LOOP;
+    PERFORM set_config('queen.tenant', session_tenant, true);
+    DELETE FROM queen.count_history h
+     WHERE h.at < this_minute - interval '30 days'
+        OR h.at < this_minute - interval '2 days'
+           AND EXISTS (SELECT FROM queen.count_history o
+                        WHERE o.tenant = h.tenant AND o.at < h.at AND o.at >= date_bin('15 minutes', h.at, '2000-01-01 UTC'));
+END
+$$;
+
+COMMENT ON FUNCTION queen.record_counts(boolean) IS
+'Records the message counts of all consumer groups, for queen.history. The HTTP server calls it once a minute.
+Example: SELECT queen.record_counts();';
+REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
+
+-- functions/record_reveal.sql
+
+-- queen.record_reveal: records in the audit log that a person reads a message that is otherwise shown redacted.
+--
+-- The console and other programs for operators call this function before they show the whole message. The function does not
+-- return the message.
+--
+-- Arguments:
+--   partition_id  Partition of the message.
+--   at_offset     Offset of the message.
+-- Result: true if the partition exists.
+-- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
+-- Locks: None.
+CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
+    RETURNS boolean
+    LANGUAGE sql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    WITH event AS (
+        INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
+        SELECT q.tenant, queen.actor(), 'payload_revealed', q.name,
+               jsonb_build_object('partition', p.name, 'partitionId', p.partition_id, 'offset', $2)
+          FROM queen.partition p JOIN queen.queue q ON q.qid = p.qid
+         WHERE p.partition_id = $1 AND q.tenant = queen.current_tenant()
+        RETURNING 1)
+    SELECT EXISTS (SELECT FROM event)
+$$;
+
+COMMENT ON FUNCTION queen.record_reveal(uuid, bigint) IS
+'Records in the audit log that a person reads a message that is otherwise shown redacted. Does not return the message.
+Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
+
+-- functions/record_trace.sql
+
+-- queen.record_trace: records a trace event about a message, for example a processing step.
+--
+-- A trace event contains the names of queue and partition, and stays stored when they are deleted. The function does
+-- not check that the message exists.
+--
+-- Arguments:
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+--   data            Data of the trace event: any JSON, kept byte for byte.
+--   consumer_group  The consumer group that records the trace event.
+--   event_type      Kind of the trace event, chosen by the caller. The rules for queue names apply.
+--   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
+--                   queue names apply. Repeated names are stored only once.
+-- Result: Id of the trace event.
+-- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
+--         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+-- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
+-- Locks: No other call waits for the locks of this call.
+CREATE FUNCTION queen.record_trace(
+    partition_id uuid,
+    transaction_id text,
+    data json,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    event_type text DEFAULT 'info',
+    trace_names text[] DEFAULT NULL
+)
+    RETURNS uuid
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_record_trace';
+
+COMMENT ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) IS
+'Records a trace event about a message, for example a processing step. Returns the id of the event.
+Example: SELECT queen.record_trace(partition_id, transaction_id, ''{"step": "paid"}'', trace_names => ARRAY[''order-1'']) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) FROM PUBLIC;
+
+-- functions/refuse_truncate.sql
+
+-- queen.refuse_truncate: refuses TRUNCATE of the extension's tables. Internal: only triggers of the extension's tables
+-- call this function.
+--
+-- After a TRUNCATE, the offsets of new messages would start at 0 again. Consumer groups would skip the new messages,
+-- because the cursors (positions) of the groups are already at higher offsets.
+--
+-- Errors: The function always raises 0A000.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.refuse_truncate()
+    RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    RAISE EXCEPTION 'table queen.% cannot be truncated', TG_TABLE_NAME
+          USING ERRCODE = 'feature_not_supported',
+                DETAIL = 'Consumer groups would skip new messages, because offsets would start at 0 again.',
+                HINT = 'Use queen.drop_queue(queue) to delete a queue, or the queue option retentionSeconds to delete old messages.';
+END
+$$;
+
+COMMENT ON FUNCTION queen.refuse_truncate() IS
+'Part of the extension''s tables: refuses TRUNCATE, because consumer groups would skip new messages afterwards.
+Example: TRUNCATE queen.segment;  -- is refused';
+REVOKE ALL ON FUNCTION queen.refuse_truncate() FROM PUBLIC;
+
+-- The audit log, queen.dlq_event, has its own trigger (dlq_event_refuse.sql).
+DO $$
+DECLARE t pg_catalog.regclass;
+BEGIN
+  FOR t IN SELECT c.oid FROM pg_catalog.pg_class c
+            WHERE c.relnamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace
+              AND c.relkind OPERATOR(pg_catalog.=) 'r' AND c.relname OPERATOR(pg_catalog.<>) 'dlq_event'
+  LOOP
+    EXECUTE pg_catalog.format('CREATE TRIGGER refuse_truncate BEFORE TRUNCATE ON %s '
+                              'FOR EACH STATEMENT EXECUTE FUNCTION queen.refuse_truncate()', t);
+  END LOOP;
+END $$;
+
+-- functions/release.sql
+
+-- queen.release: ends a lease before it expires. Call this function when a consumer stops.
+--
+-- Messages of the lease that are not acknowledged can be delivered again at once. Releasing does not count as a
+-- failure.
+--
+-- Arguments:
+--   lease_id  The lease_id that queen.pop returned.
+-- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
+-- Tables: queen.cursor, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.release(lease_id uuid)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_release';
+
+COMMENT ON FUNCTION queen.release(uuid) IS
+'Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
+Example: SELECT queen.release(lease_id) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
+REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
+
+-- functions/renew_lease.sql
+
+-- queen.renew_lease: extends a lease.
+--
+-- After the call, the lease lasts for at least the given number of seconds in all its partitions. The call never
+-- shortens a lease.
+--
+-- Arguments:
+--   lease_id  The lease_id that queen.pop returned.
+--   seconds   Number of seconds for which the lease must last from now on, 1 to 604800.
+-- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
+--         time. NULL if the lease has ended or expired.
+-- Errors: 22023 (seconds is out of range).
+-- Tables: queen.cursor, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
+    RETURNS timestamptz
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_renew_lease';
+
+COMMENT ON FUNCTION queen.renew_lease(uuid, int) IS
+'Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
+Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
+REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
+
+-- functions/renew_lease_json.sql
+
+-- queen.renew_lease_json: does the same as queen.renew_lease, but returns JSON text. Made for the sidecar, queen's HTTP
+-- server.
+--
+-- Arguments:
+--   lease_id  The same as in queen.renew_lease.
+--   seconds   The same as in queen.renew_lease.
+-- Result: A JSON object with success, renewed (the number of partitions), newExpiresAt, expiresAt and lease_expires_at.
+--         newExpiresAt, expiresAt and lease_expires_at all contain the new end of the lease, or null if it has ended or
+--         expired.
+-- Errors: The same as in queen.renew_lease.
+-- Tables: The same as in queen.renew_lease.
+-- Locks: The same as in queen.renew_lease.
+CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_renew_lease_json';
+
+COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
+'renew_lease with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.renew_lease_json(gen_random_uuid());';
+REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
+
+-- functions/renew_leases.sql
+
+-- queen.renew_leases: extends leases, and returns the messages that they still contain.
+--
+-- Extends each lease like queen.renew_lease. A consumer that processes several messages at once should stop processing a
+-- message that the result does not contain, because queen.cancel has cancelled it, or its lease has ended.
+--
+-- If another transaction is acknowledging messages of a parallel partition, the call does not wait for that transaction,
+-- and does not extend the lease of these messages. No other consumer gets them while the transaction is open.
+--
+-- Arguments:
+--   lease_ids  The lease ids that queen.pop returned.
+--   seconds    Number of seconds for which the leases must last from now on, 1 to 604800.
+-- Result: One row for consecutive messages of a lease, with the offsets of the first and the last one. No row if the lease
+--         has ended or expired.
+-- Errors: 22023 (seconds is out of range).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
+-- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
+CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
+    RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_renew_leases';
+
+COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
+'Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
+Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
+REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
+
+-- functions/replay_canary.sql
+
+-- queen.replay_canary: returns the outcomes of a replay plan's canary, which are its first messages. Internal: no role
+-- may call this function.
+--
+-- The function reports what the consumer group of each dead letter has done with the replayed message. A message that
+-- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed.
+--
+-- Arguments:
+--   id    Id of the replay plan.
+--   size  Number of messages in the canary.
+-- Result: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain", "settled",
+--         "stillPending"}; the sum of replayed and duplicate is the sum of failedAgain, settled and stillPending.
+-- Tables: queen.replay_item, queen.dead_letter_record, queen.partition, queen.cursor and others (read).
+-- Locks: None.
+CREATE FUNCTION queen.replay_canary(id uuid, size int)
+    RETURNS jsonb
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH item AS MATERIALIZED (
+        SELECT i.* FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n < $2),
+    place AS MATERIALIZED (
+        SELECT p.partition_id, g.consumer_group, g.settled
+          FROM (SELECT DISTINCT to_partition_id FROM item) t
+          JOIN queen.partition p ON p.partition_id = t.to_partition_id
+         -- Add OFFSET 0, because the planner would otherwise compute the positions in all partitions for each row.
+         CROSS JOIN LATERAL (SELECT * FROM queen.group_position w
+                              WHERE w.pid = p.pid AND w.gid IS NOT NULL OFFSET 0) g),
+    seen AS (
+        SELECT i.state,
+               i.state IN ('moved', 'duplicate') AS there,
+               i.failed_again OR
+               EXISTS (SELECT FROM queen.dead_letter_record r
+                        WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
+                          AND r.at_offset = i.at_offset) AS again,
+               coalesce(p.settled >= i.at_offset, false) AS settled
+          FROM item i
+          LEFT JOIN place p ON p.partition_id = i.to_partition_id AND p.consumer_group = i.consumer_group)
+    SELECT jsonb_build_object(
+        'size', count(*),
+        'replayed', count(*) FILTER (WHERE state = 'moved'),
+        'duplicate', count(*) FILTER (WHERE state = 'duplicate'),
+        'failed', count(*) FILTER (WHERE state = 'failed'),
+        'gone', count(*) FILTER (WHERE state = 'gone'),
+        'refused', count(*) FILTER (WHERE state = 'refused'),
+        'remaining', count(*) FILTER (WHERE state = 'planned'),
+        'failedAgain', count(*) FILTER (WHERE there AND again),
+        'settled', count(*) FILTER (WHERE there AND NOT again AND settled),
+        'stillPending', count(*) FILTER (WHERE there AND NOT again AND NOT settled))
+      FROM seen
+$$;
+
+COMMENT ON FUNCTION queen.replay_canary(uuid, int) IS
+'Part of other functions: returns the outcomes of the first messages of a replay plan.
+Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;';
+REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
+
+-- functions/replay_digest.sql
+
+-- queen.replay_digest: returns a hash of everything that a replay plan decides. Internal: no role may call this
+-- function.
+--
+-- Arguments:
+--   plan  The row of the replay plan.
+--   ids   The ids of the plan's dead letters, in order.
+-- Result: A SHA-256 hash of the plan's settings and dead letters. The hash shows whether the plan was changed after its
+--         approval.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
+    RETURNS text
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET timezone = 'UTC'
+    SET datestyle = 'ISO'
+    AS $$
+    SELECT encode(sha256(convert_to(
+        concat_ws(E'\n', jsonb_build_array(
+            $1.plan_id, $1.tenant, $1.reason, $1.remediation, $1.selection, $1.to_queue, $1.to_partition, $1.rate,
+            $1.canary, $1.auto_widen, $1.max_records, $1.expires_at, $1.planned_by, $1.needs_approval,
+            $1.repair_hash),
+            array_to_string($2, ',')), 'UTF8')), 'hex')
+$$;
+
+COMMENT ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) IS
+'Part of other functions: returns a hash of everything that a replay plan decides.
+Example: SELECT queen.replay_digest(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;';
+REVOKE ALL ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) FROM PUBLIC;
+
+-- functions/replay_failed_again.sql
+
+-- queen.replay_failed_again: records in replay plans that a replayed message has failed again, when the new dead letter
+-- is deleted. Internal: only a trigger of queen.dead_letter_record calls this function.
+--
+-- If a replayed message fails again, its new dead letter shows the failure. Before the dead letter of a replayed
+-- message is deleted or moved, the function stores the failure in the replay plans that have replayed the message.
+-- Without this, a plan could treat its canary as successful after a cleanup. The function finds the replay plans in the
+-- audit log.
+--
+-- Tables: queen.dlq_event (read), queen.replay_item (updated).
+-- Locks: The items of the plans, until the transaction ends.
+CREATE FUNCTION queen.replay_failed_again()
+    RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+BEGIN
+    -- Search only for messages that were replayed, because most dead letters belong to other messages.
+    UPDATE queen.replay_item i SET failed_again = true
+      FROM before b
+      JOIN queen.dlq_event e ON e.detail ->> 'messageId' = b.message_id::text AND e.detail ? 'messageId'
+     WHERE (b.hops > 0 OR b.transaction_id LIKE 'dlq:%' OR b.transaction_id LIKE 'repair:%')
+       AND i.plan_id = e.plan_id AND i.dlq_id = e.dlq_id AND i.message_id = b.message_id
+       AND i.consumer_group = b.consumer_group AND NOT i.failed_again;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION queen.replay_failed_again() IS
+'Part of queen.dead_letter_record: records in replay plans that a replayed message has failed again. Only a trigger calls it.
+Example: SELECT failed_again FROM queen.replay_item;';
+REVOKE ALL ON FUNCTION queen.replay_failed_again() FROM PUBLIC;
+
+CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_record
+    REFERENCING OLD TABLE AS before
+    FOR EACH STATEMENT EXECUTE FUNCTION queen.replay_failed_again();
+
+-- functions/resume_group.sql
+
+-- queen.resume_group: resumes a paused consumer group in one queue.
+--
+-- The call wakes waiting pops of the group. If the queue's option autoPauseCount had paused the group, earlier failures
+-- no longer count towards the next pause.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
+-- Result: true, or false if the group was not paused.
+-- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Tables: queen.subscription (updated); queen.dlq_event (written).
+-- Locks: The same as in queen.pause_group.
+CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_resume_group';
+
+COMMENT ON FUNCTION queen.resume_group(text, text) IS
+'Resumes a paused consumer group in a queue. Returns false if it was not paused.
+Example: SELECT queen.resume_group(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
+
+-- functions/run_maintenance.sql
+
+-- queen.run_maintenance: applies retention and removes unused rows, in short transactions, but only the work that is
+-- necessary now.
+--
+-- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work
+-- automatically. Call the function in a loop only if neither background workers nor a sidecar run. All callers share
+-- one schedule: they process all queues and tenants every 30 seconds, or less often if this takes longer than 1.5
+-- seconds. The function does nothing if queen.automatic_maintenance is off. To do all work at once, use queen.maintain,
+-- which does not remove partitions without messages.
+--
+-- Arguments:
+--   max_ms  Return after this many milliseconds, or earlier if there is no more work.
+--   result  Only returns the result; the value that you pass is ignored.
+-- Result: result is {"nextMs": milliseconds until the next work is necessary}. 0 means that there is more work now.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
+-- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
+CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_maintenance';
+
+COMMENT ON PROCEDURE queen.run_maintenance(int, jsonb) IS
+'Applies retention and removes unused rows, in short transactions. Not allowed inside a transaction block.
+Example: CALL queen.run_maintenance();';
+REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
+
+-- functions/run_replays.sql
+
+-- queen.run_replays: runs the replay plans that have been started.
+--
+-- The procedure commits after each batch of messages. The background workers (which need shared_preload_libraries) and
+-- the sidecar, queen's HTTP server, call this procedure automatically, so call it in a loop only if neither of them
+-- runs. Several sessions can call the procedure at the same time: together they keep to each plan's rate, and no
+-- message is replayed twice or lost, even if a call is interrupted.
+--
+-- Arguments:
+--   max_ms       Return after this many milliseconds, or earlier if no plan is running.
+--   all_tenants  If true, run the plans of all tenants instead of those of the session's tenant. Only for roles that
+--                may set queen.tenant.
+--   result       Only returns the result; the value that you pass is ignored.
+-- Result: result: {"handled": number of dead letters that were replayed, failed or skipped, "running": whether there is
+--         more to do}.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
+--         without the right to set queen.tenant).
+-- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
+--         tables of queen.push_batch.
+-- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed.
+CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_replays';
+
+COMMENT ON PROCEDURE queen.run_replays(int, boolean, jsonb) IS
+'Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
+Example: CALL queen.run_replays(1000);';
+REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
+
+-- functions/run_timers.sql
+
+-- queen.run_timers: stores the scheduled messages whose time has come, in short transactions.
+--
+-- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work.
+-- queen.wait does it if no background worker runs. Call the function in a loop only if you use none of them. Any number
+-- of sessions can call it: each message is stored exactly once, even if a call is interrupted. The function does nothing
+-- if queen.fire_timers is off.
+--
+-- Arguments:
+--   max_ms       Return after this many milliseconds, or earlier if no message is due.
+--   all_tenants  If true, store the messages of all tenants instead of those of the session's tenant. Only for roles
+--                that may set queen.tenant.
+--   result       Output only. The value that you pass is ignored.
+-- Result: result is {"nextMs": milliseconds until the next call is useful}. 0 means that more messages are due now.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
+--         without the right to set queen.tenant).
+-- Tables: queen.timer (read, updated, deleted from); the tables of queen.push_batch.
+-- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
+--        waits at most 50 ms for a partition, and then tries again later.
+CREATE PROCEDURE queen.run_timers(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_timers';
+
+COMMENT ON PROCEDURE queen.run_timers(int, boolean, jsonb) IS
+'Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
+Example: CALL queen.run_timers();';
+REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
+
+-- functions/search_messages.sql
+
+-- queen.search_messages: searches payloads for a limited time, newest messages first.
+--
+-- Arguments:
+--   condition  Find messages for which the first result of this JSON path is neither missing nor false nor null.
+--   queue      Search only this queue.
+--   partition  Search only partitions with this name.
+--   "from"     Search only messages stored at or after this time.
+--   "to"       Search only messages stored before this time.
+--   status     Search only messages with this status, as in queen.messages.
+--   after      Continue a search: the value of next from the previous call, or the page_cursor of a message.
+--   max_rows   Stop after this many matching messages.
+--   max_ms     Stop after this many milliseconds.
+--   redacted   If true, search the payloads as queen.messages returns them with redacted => true.
+-- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
+--         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
+--         next is NULL if the search has reached the last message.
+-- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
+--         segment format).
+-- Tables: The same as in queen.messages.
+-- Locks: None.
+CREATE FUNCTION queen.search_messages(
+    condition jsonpath,
+    queue text DEFAULT NULL,
+    partition text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    status text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    max_ms int DEFAULT 1000,
+    redacted boolean DEFAULT false,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT searched bigint, OUT back timestamptz, OUT next text
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_search_messages';
+
+COMMENT ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) IS
+'Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
+Example: SELECT m.* FROM queen.search_messages(''$.id == 1'', ''orders'') s, queen.messages_at(s.partition_ids, s.offsets) m;';
+REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) FROM PUBLIC;
+
+-- functions/seek.sql
+
+-- queen.seek: sets the position from which a consumer group continues.
+--
+-- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
+-- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
+-- to_timestamp.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. If the group does not exist, the call creates it.
+--   to_end          If true, continue after the last message.
+--   to_timestamp    Continue with the first messages stored at or after this time. A time before the first message
+--                   means the beginning.
+--   partition       Move the group only in this partition. NULL means all partitions.
+-- Result: The number of partitions in which the group's position was set.
+-- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
+--         to_timestamp).
+-- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+--        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
+CREATE FUNCTION queen.seek(
+    queue text,
+    consumer_group text,
+    to_end boolean DEFAULT NULL,
+    to_timestamp timestamptz DEFAULT NULL,
+    partition text DEFAULT NULL
+)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_seek';
+
+COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
+'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
+Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
+REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
+
+-- functions/seek_preview.sql
+
+-- queen.seek_preview: returns what a call of queen.seek with the same arguments would do, and changes nothing.
+--
+-- Arguments: The same as in queen.seek.
+-- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
+--         the number of messages that the group has settled, and would get again. skipped is the number of messages that
+--         the group has not settled, and would not get any more.
+-- Errors: The same as in queen.seek.
+-- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.seek_preview(
+    queue text,
+    consumer_group text,
+    to_end boolean DEFAULT NULL,
+    to_timestamp timestamptz DEFAULT NULL,
+    partition text DEFAULT NULL,
+    OUT partitions bigint, OUT again bigint, OUT skipped bigint
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000
+    AS 'MODULE_PATHNAME', 'queen_seek_preview';
+
+COMMENT ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) IS
+'Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
+Example: SELECT * FROM queen.seek_preview(''orders'', ''billing'', to_end => true);';
+REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
+
+-- functions/set_subscription.sql
+
+-- queen.set_subscription: changes where a consumer group starts in partitions that it has not read yet.
+--
+-- In partitions that the group has already read, its position does not change: use queen.seek for them.
+--
+-- Arguments:
+--   consumer_group  Name of the consumer group.
+--   start_at        The group starts with the first messages stored at or after this time. A time before the first
+--                   message means the beginning.
+-- Result: The number of queues to which the group is subscribed.
+-- Errors: QN001 (invalid name); 22023 (start_at is NULL).
+-- Tables: queen.queue (read); queen.subscription, queen.ready (written).
+-- Locks: The group in each queue to which it is subscribed, until the transaction ends.
+CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_set_subscription';
+
+COMMENT ON FUNCTION queen.set_subscription(text, timestamptz) IS
+'Changes where a consumer group starts in partitions that it has not read yet. Returns the number of its queues.
+Example: SELECT queen.set_subscription(''billing'', now() - interval ''1 day'');';
+REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
+
+-- functions/status.sql
+
+-- queen.status: returns current problems, and how far the consumer groups are behind.
+--
+-- Arguments:
+--   max_groups  Return at most this many consumer groups. NULL returns all.
+-- Result: {"at", "totals", "attention", "groups", "more"}.
+--         totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are those of
+--         the slowest consumer group in each partition. stored and settled count all messages since the partitions were
+--         created, so the differences between two calls are the messages that were pushed and processed in between.
+--         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
+--         up to 50 plans. The kinds are:
+--           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
+--                         (new ones, over the last ten minutes), owner and runbook
+--           paused        a paused consumer group; also by
+--           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
+--           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
+--           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
+--                         message
+--           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
+--           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
+--         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
+--         not processed. group is null for a queue with messages that no group reads.
+--         more: the number of groups that are not in the list.
+-- Errors: None.
+-- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
+    RETURNS json
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me     constant uuid := queen.current_tenant();
+    now    constant timestamptz := clock_timestamp();
+    result json;
+BEGIN
+    WITH depth AS MATERIALIZED (
+        SELECT d.*, round(coalesce(extract(epoch FROM now - d.oldest_unsettled_at), 0), 1) AS behind,
+               count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups
+          FROM queen.depths() d),
+    place AS MATERIALIZED (
+        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
+               s.paused_at, s.pause_reason,
+               row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
+          FROM depth d
+          LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
+          LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
+         WHERE d.consumer_group IS NOT NULL OR d.groups = 0 AND d.messages > 0),
+    failure AS MATERIALIZED (SELECT * FROM queen.dlq_failures(max_rows => 10)),
+    plan AS MATERIALIZED (
+        SELECT * FROM queen.replay_plan p
+         WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
+         ORDER BY p.planned_at DESC LIMIT 50),
+    item(urgency, since, item) AS (
+        SELECT 1, f.first_failed_at, json_build_object(
+                   'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
+                   'since', f.first_failed_at,
+                   'perMinute', (SELECT round(sum(n) / 10, 1) FROM unnest(f.last_hour[51:60]) n),
+                   'fingerprint', f.fingerprint, 'class', f.failure_class, 'code', f.error_code,
+                   -- Show the text that all errors with this fingerprint have in common.
+                   'text', regexp_replace(left(f.error, 200), '\d+', '#', 'g'), 'owner', f.owner, 'runbook', f.runbook)
+          FROM failure f
+         UNION ALL
+        (SELECT 2, g.paused_at, json_build_object(
+                    'kind', 'paused', 'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.paused_at,
+                    'by', (SELECT e.actor FROM queen.dlq_event e
+                            WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
+                              AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
+                    'text', g.pause_reason)
+           FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10)
+         UNION ALL
+        SELECT 3, p.planned_at, json_build_object(
+                   'kind', 'approval', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned, 'since', p.planned_at,
+                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
+          FROM plan p WHERE p.state = 'planned' AND p.needs_approval
+         UNION ALL
+        SELECT 4, p.started_at, json_build_object(
+                   'kind', 'canary_done', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned - p.next_n,
+                   'since', (SELECT i.done_at FROM queen.replay_item i WHERE i.plan_id = p.plan_id AND i.n = p.next_n - 1),
+                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
+          FROM plan p WHERE p.state = 'canary_done'
+         UNION ALL
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 6 ELSE 5 END, g.oldest_unsettled_at, json_build_object(
+                    'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
+                    'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
+           FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
+                  WHERE w.paused_at IS NULL AND w.behind > 300) g
+          WHERE g.place <= 10)
+         UNION ALL
+        (SELECT 7, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
+           FROM (SELECT f.queue, count(*) AS n
+                   FROM failure f
+                   JOIN queen.queue q ON q.tenant = me AND q.name = f.queue
+                   JOIN queen.dead_letter_record r ON r.id = f.newest_id
+                  WHERE q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt')
+                    AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
+                  GROUP BY f.queue) u))
+    SELECT json_build_object(
+               'at', now,
+               'totals', (SELECT json_build_object(
+                                     'queues', count(*), 'waiting', coalesce(sum(d.pending), 0),
+                                     'inProgress', coalesce(sum(d.processing), 0),
+                                     'deadLetters', coalesce((SELECT max(f.total_messages) FROM failure f), 0),
+                                     'stored', coalesce(sum(d.settled + d.total_lag), 0), 'settled', coalesce(sum(d.settled), 0))
+                            FROM depth d WHERE d.consumer_group IS NULL),
+               'attention', (SELECT coalesce(json_agg(i.item ORDER BY i.urgency, i.since), '[]') FROM item i),
+               'groups', (SELECT coalesce(json_agg(json_build_object(
+                                     'queue', g.queue, 'group', g.consumer_group, 'waiting', g.pending, 'inProgress', g.processing,
+                                     'behindSeconds', g.behind, 'stored', g.settled + g.total_lag, 'settled', g.settled,
+                                     'paused', g.paused_at IS NOT NULL) ORDER BY g.rank), '[]')
+                            FROM place g WHERE max_groups IS NULL OR g.rank <= max_groups),
+               'more', (SELECT count(*) FROM place g WHERE g.rank > max_groups))
+      INTO result;
+    RETURN result;
+END
+$$;
+
+COMMENT ON FUNCTION queen.status(int) IS
+'Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
+Example: SELECT a ->> ''kind'' AS kind, a ->> ''queue'' AS queue, a ->> ''count'' AS count FROM json_array_elements(queen.status() -> ''attention'') a;';
+REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
+
+-- functions/tail_messages.sql
+
+-- queen.tail_messages: returns the messages that were committed since the last call, without consuming them.
+--
+-- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
+-- between two calls.
+--
+-- Arguments:
+--   queue      Queue name.
+--   partition  Return only messages of this partition.
+--   after      The value of next from the previous call. NULL returns the newest messages of all.
+--   max_rows   Return at most this many messages, the newest ones.
+-- Result: partition_ids and offsets of the messages, newest first, for queen.messages_at. skipped is the number of new
+--         messages that max_rows has left out. No message is returned twice, and a message is never missed because its
+--         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
+--         messages are returned only after its end.
+-- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
+-- Tables: queen.queue, queen.partition, queen.segment (read).
+-- Locks: None.
+CREATE FUNCTION queen.tail_messages(
+    queue text,
+    partition text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT skipped bigint, OUT next text
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_tail_messages';
+
+COMMENT ON FUNCTION queen.tail_messages(text, text, text, int) IS
+'Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
+Example: SELECT m.* FROM queen.tail_messages(''orders'') t, queen.messages_at(t.partition_ids, t.offsets) m;';
+REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
+
+-- functions/timer.sql
+
+-- queen.timer: returns a message that is scheduled for later, with its payload.
+--
+-- The view queen.timers lists scheduled messages without their payloads.
+--
+-- Arguments:
+--   queue      Queue name.
+--   timer_key  The timer_key of the push, or its message id if it had none.
+--   redacted   If true, redact the message as queen.messages does.
+-- Result: The message, with the status scheduled. created_at is the time at which it will be stored. partition_id,
+--         offset and segment_offset are NULL. The whole row is NULL if no message is scheduled with this key.
+-- Errors: None.
+-- Tables: queen.timer, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
+    RETURNS queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_timer';
+
+COMMENT ON FUNCTION queen.timer(text, text, boolean) IS
+'Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
+Example: SELECT payload FROM queen.timer(''reminders'', ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
+
+-- functions/timers_json.sql
+
+-- queen.timers_json: schedules and cancels messages, with JSON text as argument and result. For the sidecar, queen's HTTP
+-- server.
+--
+-- In SQL, use the argument delay of queen.push, and queen.cancel_timer.
+--
+-- Arguments:
+--   operations  A request body of the Queen MQ API: an array of at most 256 operations, or an object {"operations":
+--               [...]}. An operation is {"op": "schedule", "queue", "timerKey", "delayMs", "txn", "payload", "partition"}
+--               or {"op": "cancel", "queue", "timerKey"}. txn is the transaction id of the message, and payload its
+--               JSON in base64. Each timer can occur only once.
+--   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
+-- Result: {"results": [{"ok", "status", "queue", "timerKey", "txn", "messageId", "deliverAt"}, ...]} in the order of the
+--         operations. status is scheduled, rescheduled, cancelled or absent.
+-- Errors: QN029 (an operation is invalid); QN030 (delayMs is more than queen.timer_horizon_days); QN003 (a payload has
+--         more than 1 MiB); QN009, QN010 (the queue is encrypted and there is no valid encryption key). After an error,
+--         nothing has changed.
+-- Tables: queen.timer (written, deleted from); queen.queue (read).
+-- Locks: The rows of the timers, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_timers_json';
+
+COMMENT ON FUNCTION queen.timers_json(text, text) IS
+'Schedules and cancels messages, with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.timers_json(''[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]'');';
+REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
+
+-- functions/trace_names.sql
+
+-- queen.trace_names: lists the names of trace events, the most recently used first.
+--
+-- The cost grows with the number of names, and with the number of events that have the returned names.
+--
+-- Arguments:
+--   max_rows  Return at most this many rows.
+--   skip      Skip this many rows first.
+--   name      Return only the row of this name.
+-- Result: One row for each name, with the number of its trace events, the number of their messages, and the time of the
+--         last event. total is the number of all names, and is the same in each row.
+-- Errors: 22023 (max_rows or skip is negative).
+-- Tables: queen.trace_name (read).
+-- Locks: None.
+CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
+    RETURNS TABLE (trace_name text, trace_count bigint, message_count bigint, last_seen_at timestamptz, total bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50
+    AS 'MODULE_PATHNAME', 'queen_trace_names';
+
+COMMENT ON FUNCTION queen.trace_names(int, int, text) IS
+'Lists the names of trace events with counts, the most recently used first.
+Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();';
+REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
+
+-- functions/traces.sql
+
+-- queen.traces: returns the trace events of one message, oldest first.
+--
+-- Arguments:
+--   partition_id    Partition of the message, even if it no longer exists.
+--   transaction_id  Transaction id of the message.
+-- Result: One row for each trace event.
+-- Errors: 22023 (an argument is NULL).
+-- Tables: queen.trace (read).
+-- Locks: None.
+CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
+    RETURNS SETOF queen.trace_event
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_traces';
+
+COMMENT ON FUNCTION queen.traces(uuid, text) IS
+'Returns the trace events of one message, oldest first.
+Example: SELECT t.* FROM queen.partitions p, queen.traces(p.partition_id, ''order-1'') t WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
+
+-- functions/traces_by_name.sql
+
+-- queen.traces_by_name: returns the trace events with one name, newest first.
+--
+-- The events can belong to different messages. The order is stable, so you can get the next page with skip.
+--
+-- Arguments:
+--   name      The trace name, compared by bytes.
+--   max_rows  Return at most this many rows.
+--   skip      Skip this many rows first.
+-- Result: One row for each trace event.
+-- Errors: 22023 (name is NULL, or max_rows or skip is negative).
+-- Tables: queen.trace, queen.trace_name (read).
+-- Locks: None.
+CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
+    RETURNS SETOF queen.trace_event
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_traces_by_name';
+
+COMMENT ON FUNCTION queen.traces_by_name(text, int, int) IS
+'Returns the trace events with one name, newest first.
+Example: SELECT created_at, queue, transaction_id, event_type, data FROM queen.traces_by_name(''order-1'');';
+REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
+
+-- functions/transaction.sql
+
+-- queen.transaction: pushes and acknowledges messages in one call. Either all operations succeed, or none has an
+-- effect.
+--
+-- The function is for programs that use JSON, and that process messages of one queue and push the results to another
+-- queue exactly once. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
+--
+-- If an operation fails, the call undoes all its operations and returns success false. A failed operation raises no
+-- error, so the caller's transaction can continue. An operation also fails if it pushes a transaction id that the
+-- partition already has.
+--
+-- Arguments:
+--   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
+--               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
+--               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
+--               a list timers, with operations as in queen.timers_json.
+-- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
+--         reason and error describe the cause.
+-- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
+--         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+-- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
+-- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
+--        ascending order, until the transaction ends.
+CREATE FUNCTION queen.transaction(operations json)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_transaction';
+
+COMMENT ON FUNCTION queen.transaction(json) IS
+'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+Requires both roles, queen_producer and queen_consumer.
+Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
+REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
+
+-- functions/transaction_json.sql
+
+-- queen.transaction_json: does the same as queen.transaction, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- The caller needs only the role queen_sidecar, because the sidecar has checked the rights of its client.
+--
+-- Arguments:
+--   operations  A request body of the Queen MQ API: {"operations": [...], "requiredLeases": [...]} or an array of
+--               operations. A push has either the fields of one message, or a list items. The payload is in the key
+--               payload or data; if both keys are missing, the payload is {}. A traceId that is not a UUID is ignored.
+--               kv must be missing, null or empty. timers is a list of operations as in queen.timers_json. An unknown
+--               status counts as failed.
+--   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
+-- Result: The same as in queen.transaction, as JSON text.
+-- Errors: QN008 (the Queen MQ API does not allow these operations; or producer has control characters); QN029 (invalid
+--         timers).
+-- Tables: The same as in queen.transaction.
+-- Locks: The same as in queen.transaction.
+CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_transaction_json';
+
+COMMENT ON FUNCTION queen.transaction_json(text, text) IS
+'transaction with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.transaction_json(''[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]'', ''ada'');';
+REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
+
+-- functions/verify.sql
+
+-- queen.verify: checks all stored data for damage.
+--
+-- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
+-- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
+-- pops would not find. The function changes nothing. Pushes, pops and acks can continue during the call.
+--
+-- Arguments:
+--   queue  Check only this queue.
+-- Result: One row for each problem. No rows if everything is correct. base_offset is the first offset of the affected
+--         segment, or NULL if the problem is not in a segment.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
+    RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_verify';
+
+COMMENT ON FUNCTION queen.verify(text) IS
+'Checks the stored data. Returns one row for each problem, and none if everything is correct.
+Example: SELECT * FROM queen.verify(''orders'');';
+REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
+
+-- functions/verify_tables.sql
+
+-- queen.verify_tables: compares the tables with their indexes and with each other. Internal: queen.verify calls this
+-- function last.
+--
+-- An index may be damaged, so the queries read the tables without indexes, except where they compare an index with its
+-- table. All queries see the same snapshot, so concurrent pushes, pops and acks cause no false reports.
+--
+-- Arguments:
+--   of_tenant  Check only queues of this tenant. Indexes are always checked completely.
+--   of_queue   Check only this queue.
+-- Result: The same as in queen.verify.
+-- Tables: All tables of schema queen (read).
+-- Locks: None.
+CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)
+    RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
+    LANGUAGE plpgsql STABLE PARALLEL UNSAFE COST 10000 ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = on
+    SET enable_sort = on
+    SET enable_indexscan = off
+    SET enable_indexonlyscan = off
+    SET enable_bitmapscan = off
+    SET jit = off
+    AS $$
+DECLARE
+  i record;
+  in_table bigint;
+  in_index bigint;
+BEGIN
+  FOR i IN
+    SELECT c.relname AS name, t.relname AS of_table, coalesce(pg_get_expr(x.indpred, x.indrelid), 'true') AS condition,
+           (SELECT string_agg(pg_get_indexdef(x.indexrelid, n, false), ', ' ORDER BY n)
+              FROM generate_series(1, x.indnkeyatts) n) AS keys
+      FROM pg_index x
+      JOIN pg_class c ON c.oid = x.indexrelid
+      JOIN pg_class t ON t.oid = x.indrelid
+      JOIN pg_am a ON a.oid = c.relam
+     WHERE t.relnamespace = 'queen'::regnamespace AND t.relkind = 'r' AND a.amname = 'btree' AND x.indisvalid
+     ORDER BY t.relname, c.relname
+  LOOP
+    EXECUTE format('SELECT count(*) FROM ONLY queen.%I WHERE %s', i.of_table, i.condition) INTO in_table;
+    PERFORM set_config('enable_seqscan', 'off', true), set_config('enable_sort', 'off', true),
+            set_config('enable_indexscan', 'on', true), set_config('enable_indexonlyscan', 'on', true);
+    EXECUTE format('SELECT count(*) FROM (SELECT FROM ONLY queen.%I WHERE %s ORDER BY %s OFFSET 0) entry',
+                   i.of_table, i.condition, i.keys) INTO in_index;
+    PERFORM set_config('enable_seqscan', 'on', true), set_config('enable_sort', 'on', true),
+            set_config('enable_indexscan', 'off', true), set_config('enable_indexonlyscan', 'off', true);
+    IF in_table <> in_index THEN
+      RETURN QUERY SELECT NULL::uuid, NULL::bigint,
+        format('index %s does not have one entry for each row of its table: REINDEX INDEX CONCURRENTLY queen.%I', i.name, i.name);
+    END IF;
+  END LOOP;
+
+  RETURN QUERY
+  SELECT p.partition_id, s.base, format('%s segments begin at this offset: push the messages of one of them again, then delete its row', s.n)
+    FROM (SELECT pid, base, count(*) AS n FROM queen.segment GROUP BY pid, base HAVING count(*) > 1) s
+    JOIN queen.partition p ON p.pid = s.pid
+    JOIN queen.queue q ON q.qid = p.qid
+   WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue);
+
+  RETURN QUERY
+  SELECT p.partition_id, NULL::bigint,
+         format('pops that name no partition do not find the messages of group %s here: pop this partition by name once', g.name)
+    FROM (SELECT gid, pid, committed FROM (SELECT DISTINCT ON (gid, pid) * FROM queen.cursor ORDER BY gid, pid, seq DESC) o
+           WHERE NOT EXISTS (SELECT FROM queen.parallel_cursor p WHERE p.gid = o.gid AND p.pid = o.pid)
+          UNION ALL
+          -- A group needs a delivery hint for messages that are not settled, even if it has received all messages.
+          SELECT n.gid, n.pid, CASE WHEN d.gid IS NULL THEN n.upto ELSE -1 END
+            FROM (SELECT DISTINCT ON (gid, pid) * FROM queen.parallel_cursor ORDER BY gid, pid, seq DESC) n
+            LEFT JOIN (SELECT DISTINCT gid, pid FROM queen.delivery) d ON d.gid = n.gid AND d.pid = n.pid) c
+    JOIN queen.subscription g ON g.gid = c.gid AND g.registered
+    JOIN queen.partition p ON p.pid = c.pid
+    JOIN queen.queue q ON q.qid = p.qid
+    JOIN (SELECT pid, max(base + frames - 1) AS last FROM queen.segment GROUP BY pid) s ON s.pid = c.pid
+   WHERE q.tenant = of_tenant AND (of_queue IS NULL OR q.name = of_queue)
+     AND c.committed < s.last
+     AND NOT EXISTS (SELECT FROM queen.ready r WHERE r.gid = c.gid AND (r.pid = c.pid OR r.pid < 0));
+END
+$$;
+
+COMMENT ON FUNCTION queen.verify_tables(uuid, text) IS
+'Part of verify: compares the tables with their indexes and with each other.
+Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);';
+REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
+
+-- functions/wait.sql
+
+-- queen.wait: sleeps until a consumer group may find a message in a queue.
+--
+-- The procedure does not reserve messages. Call queen.pop next, which returns no message if another consumer was
+-- faster. Unlike a function, a procedure holds no snapshot while it sleeps, so vacuum can remove dead rows. If the
+-- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
+-- call checks for messages periodically.
+--
+-- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
+-- queen.run_timers does.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group.
+--   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
+--   ready           Only returns the result; the value that you pass is ignored.
+-- Result: ready is true if there may be a message, and false after the timeout.
+-- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
+--         negative).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Locks: None while it sleeps.
+CREATE PROCEDURE queen.wait(
+    queue text,
+    consumer_group text,
+    timeout_ms int,
+    INOUT ready boolean DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait';
+
+COMMENT ON PROCEDURE queen.wait(text, text, int, boolean) IS
+'Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
+Not allowed inside a transaction block.
+Example: CALL queen.wait(''orders'', ''billing'', 5000);';
+REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
+
+-- functions/wait_any.sql
+
+-- queen.wait_any: sleeps until a consumer group may find a message in any of several queues.
+--
+-- With this procedure, a worker of several queues needs only one waiting connection. In all other respects, the procedure
+-- works like queen.wait.
+--
+-- Arguments:
+--   queues          Names of the queues, at least one. They need not exist yet.
+--   consumer_group  Name of the consumer group, the same in all queues.
+--   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
+--   ready           Only returns the result; the value that you pass is ignored.
+-- Result: ready has the names of the queues in which there may be a message, in the order of queues. ready is empty after
+--         the timeout.
+-- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
+--         negative, or queues is NULL, is empty or contains NULL).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Locks: None while it sleeps.
+CREATE PROCEDURE queen.wait_any(
+    queues text[],
+    consumer_group text,
+    timeout_ms int,
+    INOUT ready text[] DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait_any';
+
+COMMENT ON PROCEDURE queen.wait_any(text[], text, int, text[]) IS
+'Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
+Returns the names of the queues. Not allowed inside a transaction block.
+Example: CALL queen.wait_any(''{orders,refunds}'', ''billing'', 5000);';
+REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
+
+-- functions/wait_changes.sql
+
+-- queen.wait_changes: sleeps until a commit has changed any queue. Made for the sidecar, queen's HTTP server.
+--
+-- The sidecar calls the procedure in a loop to learn when its waiting pops may find messages. To miss no commit, each
+-- call passes the position that the previous call has returned. The procedure reports pushes, released leases and
+-- seeks. The procedure does not report messages that become available because time passes (queen.due_json does), nor
+-- transactions that COMMIT PREPARED commits. Unlike a function, a procedure holds no snapshot while it sleeps.
+--
+-- queen keeps the last 8192 changes in shared memory, which needs the library in shared_preload_libraries. Without the
+-- library, a call sleeps at most 50 ms and then reports that all queues may have changed.
+--
+-- Arguments:
+--   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
+--               current position at once.
+--   timeout_ms  Sleep at most this many milliseconds. 0 checks once and returns.
+--   changes     Only returns the result; the value that you pass is ignored.
+-- Result: changes is a JSON object with position, for the next call, and either queues or all. queues lists the tenant
+--         and name of each queue that has changed, for all tenants, at most 1000; the next call returns further queues.
+--         The list is empty after the timeout. all is true if any queue may have changed, because since is too old or
+--         from before a restart of PostgreSQL, or because a queue was dropped.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
+-- Tables: queen.queue (read).
+-- Locks: None.
+CREATE PROCEDURE queen.wait_changes(
+    since text,
+    timeout_ms int,
+    INOUT changes text DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait_changes';
+
+COMMENT ON PROCEDURE queen.wait_changes(text, int, text) IS
+'Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
+Not allowed inside a transaction block.
+Example: CALL queen.wait_changes(NULL, 5000);';
+REVOKE ALL ON PROCEDURE queen.wait_changes(text, int, text) FROM PUBLIC;
+
+-- 40-views.sql
+
+-- Views for operators and monitoring. The views read the tables with the rights of their owner, and show only the
+-- current tenant. They are security barriers, so that PostgreSQL does not evaluate a user's condition on rows of other
+-- tenants.
+--
+-- The views are exact, and fast even with 100,000 partitions. For each partition and group, they read only the last
+-- entry of an index, and not all segments. More expensive columns are separate subqueries, so the planner skips them if
+-- the column is not selected.
+
+-- Internal: the first and the last offset of each partition. No role may select from this view.
+CREATE VIEW queen.partition_extent AS
+SELECT p.qid,
+       p.pid,
+       p.name,
+       p.partition_id,
+       p.created_at,
+       coalesce(t.upto + 1, 0)                               AS log_start,
+       greatest(s.base + s.frames - 1, coalesce(t.upto, -1)) AS last_offset,   -- greatest() ignores NULL
+       s.created_at                                          AS last_write_at
+  FROM queen.partition p
+  LEFT JOIN LATERAL (SELECT base, frames, created_at FROM queen.segment
+                      WHERE pid = p.pid ORDER BY base DESC LIMIT 1) s ON true
+  LEFT JOIN LATERAL (SELECT upto FROM queen.trimmed
+                      WHERE pid = p.pid ORDER BY upto DESC LIMIT 1) t ON true;
+COMMENT ON VIEW queen.partition_extent IS 'Part of the other views: first and last offset of each partition.';
+
+-- Internal: the position of each consumer group in each partition that the group reads. A partition that no group reads
+-- has one row without a group. No role may select from this view.
+--
+-- Offsets up to `settled` are settled or removed by retention. Later offsets up to `held` have an active lease, and
+-- later offsets up to `last_offset` are pending. A registered group reads every partition of its queue. All other
+-- groups have named a partition in every pop, and read only these partitions.
+CREATE VIEW queen.group_position AS
+WITH clock AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT e.qid,
+       e.pid,
+       e.log_start,
+       e.last_offset,
+       g.gid,
+       g.name AS consumer_group,
+       least(x.settled, d.first_unsettled - 1) AS settled,
+       -- The offset before the first message that is neither settled nor leased.
+       least(CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END,
+             d.first_waiting - 1) AS held,
+       CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
+       CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
+       e.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
+           + coalesce(d.waiting, 0) AS pending,
+       CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
+           + coalesce(d.leased, 0) AS processing,
+       coalesce(g.retries, 0) AS retries,
+       clock.now
+  FROM clock
+ CROSS JOIN queen.partition_extent e
+  LEFT JOIN LATERAL (SELECT r.gid, r.name, r.start_at, c.committed, c.batch_end, c.lease_id, c.expires_at, c.retries
+                       FROM queen.subscription r
+                       LEFT JOIN LATERAL (
+                            SELECT * FROM (
+                                SELECT 1 AS n, upto AS committed, NULL::bigint AS batch_end, NULL::uuid AS lease_id,
+                                       NULL::timestamptz AS expires_at, 0 AS retries
+                                  FROM (SELECT upto FROM queen.parallel_cursor
+                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) p
+                                 UNION ALL
+                                SELECT 2, committed, batch_end, lease_id, expires_at, retries
+                                  FROM (SELECT * FROM queen.cursor
+                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) o) both_kinds
+                             ORDER BY n LIMIT 1) c ON true
+                      WHERE r.qid = e.qid AND (r.registered OR c.committed IS NOT NULL)) g ON true
+ CROSS JOIN LATERAL (
+       SELECT greatest(e.log_start - 1,
+              CASE WHEN g.gid IS NULL THEN -1
+                   WHEN g.committed IS NOT NULL THEN g.committed
+                   -- The group has no cursor yet, so it starts where its subscription says.
+                   WHEN e.created_at > g.start_at THEN -1
+                   WHEN coalesce(e.last_write_at < g.start_at, true) THEN e.last_offset
+                   ELSE queen.offset_before(e.pid, e.log_start - 1, e.last_offset, g.start_at)
+              END) AS settled
+       OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
+  -- Received messages of a parallel partition that are not settled.
+  LEFT JOIN LATERAL (
+       SELECT min(v.first_offset) AS first_unsettled,
+              min(v.first_offset) FILTER (WHERE NOT v.is_leased) AS first_waiting,
+              sum(v.messages) FILTER (WHERE NOT v.is_leased)::bigint AS waiting,
+              sum(v.messages) FILTER (WHERE v.is_leased)::bigint AS leased,
+              (array_agg(v.lease_id ORDER BY v.due_at) FILTER (WHERE v.is_leased))[1] AS lease_id,
+              min(v.due_at) FILTER (WHERE v.is_leased) AS expires_at
+         FROM (SELECT w.first_offset, w.lease_id, w.due_at, w.last_offset - greatest(w.first_offset, e.log_start) + 1 AS messages,
+                      w.lease_id IS NOT NULL AND w.due_at > clock.now AS is_leased
+                 FROM queen.delivery w
+                WHERE w.gid = g.gid AND w.pid = e.pid AND w.last_offset >= e.log_start) v) d ON true;
+COMMENT ON VIEW queen.group_position IS 'Part of the other views: position of each consumer group in each partition that it reads.';
+
+-- The columns pending and processing count the messages of the slowest consumer group in each partition. __QUEUE_MODE__
+-- counts only if no other group reads the partition. If no group reads the partition, all its messages are pending.
+CREATE VIEW queen.queues WITH (security_barrier) AS
+SELECT q.name                                   AS queue,
+       q.options::jsonb ->> 'namespace'         AS namespace,
+       q.options::jsonb ->> 'task'              AS task,
+       (SELECT count(*) FROM queen.partition p WHERE p.qid = q.qid) AS partitions,
+       d.messages,
+       d.pending,
+       d.processing,
+       coalesce(f.dead_letters, 0)::bigint      AS dead_letters,
+       (SELECT coalesce(sum(b.bytes), 0)::bigint
+          FROM queen.partition p
+         CROSS JOIN LATERAL (SELECT sum(octet_length(s.data)) AS bytes FROM queen.segment s WHERE s.pid = p.pid) b
+         WHERE p.qid = q.qid)                   AS retained_bytes,
+       d.oldest_pending_at,
+       q.options::jsonb                         AS options,
+       (SELECT coalesce(sum(c.pushes), 0)::bigint FROM queen.dropped_duplicate c
+         WHERE c.qid = q.qid)                   AS duplicates_dropped,
+       lpad(to_hex(q.qid), 32, '0')::uuid       AS id,
+       q.created_at,
+       (SELECT count(*) FROM queen.partition p JOIN queen.segment s ON s.pid = p.pid
+         WHERE p.qid = q.qid)                   AS segments
+  FROM queen.queue q
+  -- Use aggregates, which always return one row, so that the planner can skip this join if none of its columns is
+  -- selected.
+  LEFT JOIN LATERAL (
+       SELECT max(w.messages) AS messages, max(w.pending) AS pending, max(w.processing) AS processing,
+              max(w.oldest_pending_at) AS oldest_pending_at
+         FROM queen.depth(q.qid, NULL) w) d ON true
+  LEFT JOIN (SELECT t.tenant, t.queue, sum(t.n) AS dead_letters FROM queen.dlq_tally t
+              WHERE t.status IN ('pending', 'approved') GROUP BY t.tenant, t.queue) f ON f.tenant = q.tenant AND f.queue = q.name
+ WHERE q.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.queues IS 'Queues of the current tenant, with the number of their messages. Select only the columns that you need: the others are then not computed.';
+COMMENT ON COLUMN queen.queues.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.queues.namespace IS 'The queue option namespace. pop_matching selects queues by it.';
+COMMENT ON COLUMN queen.queues.task IS 'The queue option task. pop_matching selects queues by it.';
+COMMENT ON COLUMN queen.queues.partitions IS 'Number of partitions.';
+COMMENT ON COLUMN queen.queues.messages IS 'Stored messages, consumed or not.';
+COMMENT ON COLUMN queen.queues.pending IS 'Messages that wait for delivery, without those in processing. Each partition counts for the named consumer group that is furthest behind; if no named group reads it, for __QUEUE_MODE__. All messages are pending if no group reads the partition.';
+COMMENT ON COLUMN queen.queues.processing IS 'Messages under an active lease of the same consumer group.';
+COMMENT ON COLUMN queen.queues.dead_letters IS 'Pending and approved dead letters of all consumer groups.';
+COMMENT ON COLUMN queen.queues.retained_bytes IS 'Compressed size of the stored messages in bytes. The cost of this column grows with the number of stored segments.';
+COMMENT ON COLUMN queen.queues.oldest_pending_at IS 'When the oldest pending message was stored. NULL if none is pending.';
+COMMENT ON COLUMN queen.queues.options IS 'All options of the queue with their values.';
+COMMENT ON COLUMN queen.queues.duplicates_dropped IS 'Number of pushed messages that were found to be duplicates only at commit, and dropped. Their push had returned the status queued.';
+COMMENT ON COLUMN queen.queues.id IS 'Id of the queue. If the queue is dropped and created again, it gets another id.';
+COMMENT ON COLUMN queen.queues.created_at IS 'When the queue was created.';
+COMMENT ON COLUMN queen.queues.segments IS 'Number of stored segments. The cost of this column grows with it.';
+
+CREATE VIEW queen.partitions WITH (security_barrier) AS
+SELECT q.name AS queue,
+       e.name AS partition,
+       e.partition_id,
+       e.log_start,
+       e.last_offset,
+       e.created_at,
+       e.last_write_at,
+       d.pending,
+       d.processing,
+       coalesce(f.dead_letters, 0)::bigint AS dead_letters,
+       (SELECT s.created_at FROM queen.segment s
+         WHERE s.pid = e.pid AND s.base >= e.log_start ORDER BY s.base LIMIT 1) AS oldest_message_at
+  FROM queen.queue q
+  JOIN queen.partition_extent e ON e.qid = q.qid
+  LEFT JOIN LATERAL (
+       SELECT g.pending, g.processing
+         FROM queen.group_position g
+        WHERE g.pid = e.pid
+        ORDER BY g.consumer_group = '__QUEUE_MODE__', g.settled, g.held
+        LIMIT 1) d ON true
+  -- Count the dead letters of all partitions together, because a separate count for each partition would read all dead
+  -- letters each time.
+  LEFT JOIN (SELECT r.partition_id, count(*) AS dead_letters FROM queen.dead_letter_record r
+              WHERE r.status IN ('pending', 'approved') GROUP BY r.partition_id) f ON f.partition_id = e.partition_id
+ WHERE q.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.partitions IS 'Partitions of the current tenant, with the number of their messages.';
+COMMENT ON COLUMN queen.partitions.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.partitions.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.partitions.partition_id IS 'Id of the partition, the same as in messages.';
+COMMENT ON COLUMN queen.partitions.log_start IS 'Lowest stored offset. last_offset + 1 if no message is stored.';
+COMMENT ON COLUMN queen.partitions.last_offset IS 'Highest offset ever assigned. -1 before the first message.';
+COMMENT ON COLUMN queen.partitions.created_at IS 'When the partition was created.';
+COMMENT ON COLUMN queen.partitions.last_write_at IS 'When the last message was stored. NULL if retention has removed it.';
+COMMENT ON COLUMN queen.partitions.pending IS 'Messages that wait for delivery to the named consumer group that is furthest behind, without those in processing. See pending in queues.';
+COMMENT ON COLUMN queen.partitions.processing IS 'Messages under an active lease of the same consumer group.';
+COMMENT ON COLUMN queen.partitions.dead_letters IS 'Pending and approved dead letters of all consumer groups.';
+COMMENT ON COLUMN queen.partitions.oldest_message_at IS 'When the oldest message that is still stored was stored. NULL if there is none.';
+
+CREATE VIEW queen.consumer_groups WITH (security_barrier) AS
+SELECT g.name AS consumer_group,
+       q.name AS queue,
+       d.partitions,
+       d.pending,
+       d.processing,
+       d.oldest_pending_at,
+       CASE WHEN g.registered THEN g.mode END AS subscription_mode,
+       CASE WHEN g.registered THEN nullif(g.start_at, '-infinity') END AS subscription_timestamp,
+       CASE WHEN g.registered THEN g.created_at END AS subscription_created_at,
+       d.partitions_with_lag,
+       d.total_lag,
+       d.max_time_lag_seconds,
+       d.active_leases,
+       d.settled,
+       g.conflation,
+       g.paused_at,
+       g.pause_reason,
+       d.leased_partitions
+  FROM queen.queue q
+  JOIN queen.subscription g ON g.qid = q.qid
+  LEFT JOIN LATERAL (
+       SELECT max(w.partitions) AS partitions, max(w.pending) AS pending, max(w.processing) AS processing,
+              max(w.oldest_pending_at) AS oldest_pending_at, max(w.partitions_with_lag) AS partitions_with_lag,
+              max(w.total_lag) AS total_lag,
+              -- Read the clock here instead of in the other view, because the planner computes volatile columns even if
+              -- they are not selected.
+              coalesce(max(extract(epoch FROM clock_timestamp() - w.oldest_unsettled_at)), 0)::double precision AS max_time_lag_seconds,
+              max(w.active_leases) AS active_leases, max(w.leased_partitions) AS leased_partitions,
+              max(w.settled) AS settled
+         FROM queen.depth(q.qid, g.gid) w) d ON true
+ WHERE q.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.consumer_groups IS 'Consumer groups of the current tenant, with one row for each queue that they read.';
+COMMENT ON COLUMN queen.consumer_groups.consumer_group IS 'Name of the consumer group. __QUEUE_MODE__ is the group of consumers that name none.';
+COMMENT ON COLUMN queen.consumer_groups.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.consumer_groups.partitions IS 'Number of partitions that the group reads. These are all partitions of the queue or, if every pop of the group has named a partition, the named ones.';
+COMMENT ON COLUMN queen.consumer_groups.pending IS 'Messages that wait for delivery to the group, without those in processing.';
+COMMENT ON COLUMN queen.consumer_groups.processing IS 'Messages under an active lease of the group.';
+COMMENT ON COLUMN queen.consumer_groups.oldest_pending_at IS 'When the oldest pending message was stored. NULL if none is pending.';
+COMMENT ON COLUMN queen.consumer_groups.subscription_mode IS 'Where the group started: all, new or timestamp. NULL if every pop of the group has named a partition.';
+COMMENT ON COLUMN queen.consumer_groups.subscription_timestamp IS 'The group started with messages stored at or after this time. NULL if it started at the beginning, or if every pop of the group has named a partition.';
+COMMENT ON COLUMN queen.consumer_groups.subscription_created_at IS 'When the group first popped without naming a partition. NULL if it never has.';
+COMMENT ON COLUMN queen.consumer_groups.partitions_with_lag IS 'Partitions with a message that the group has not settled.';
+COMMENT ON COLUMN queen.consumer_groups.total_lag IS 'Messages that the group has not settled: pending plus processing.';
+COMMENT ON COLUMN queen.consumer_groups.max_time_lag_seconds IS 'Age in seconds of the oldest message that the group has not settled. 0 if there is none.';
+COMMENT ON COLUMN queen.consumer_groups.active_leases IS 'Number of active leases of the group. One lease can cover several partitions.';
+COMMENT ON COLUMN queen.consumer_groups.leased_partitions IS 'Number of partitions with messages under an active lease of the group.';
+COMMENT ON COLUMN queen.consumer_groups.settled IS 'Messages that the group has settled, that it skipped when it started, or that retention has removed.';
+COMMENT ON COLUMN queen.consumer_groups.conflation IS 'Whether the group receives only the newest message of each partition. The messages before it count as pending until the newest is settled.';
+COMMENT ON COLUMN queen.consumer_groups.paused_at IS 'When the group was paused. Its pops return no messages since. NULL if it is not paused.';
+COMMENT ON COLUMN queen.consumer_groups.pause_reason IS 'Why the group was paused. For an automatic pause, it names the fingerprint of the failures.';
+
+CREATE VIEW queen.group_partitions WITH (security_barrier) AS
+SELECT q.name         AS queue,
+       w.consumer_group,
+       p.name         AS partition,
+       p.partition_id,
+       w.settled,
+       w.last_offset,
+       w.pending,
+       w.processing,
+       w.lease_id,
+       w.lease_expires_at,
+       w.retries,
+       CASE WHEN w.pending > 0 THEN
+           (SELECT s.created_at FROM queen.segment s
+             WHERE s.pid = w.pid AND s.base <= w.held + 1 ORDER BY s.base DESC LIMIT 1) END AS oldest_pending_at,
+       o.created_at AS oldest_unsettled_at,
+       coalesce(extract(epoch FROM w.now - o.created_at), 0)::double precision AS lag_seconds
+  FROM queen.queue q
+  JOIN queen.partition p ON p.qid = q.qid
+ -- Add OFFSET 0, so that a query for one partition does not compute all partitions.
+ CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = p.pid AND g.gid IS NOT NULL OFFSET 0) w
+  -- Use an aggregate, which always returns one row, so that the planner can skip this join if none of its columns is
+  -- selected.
+  LEFT JOIN LATERAL (
+       SELECT max(f.created_at) AS created_at
+         FROM (SELECT s.created_at FROM queen.segment s
+                WHERE s.pid = w.pid AND s.base <= w.settled + 1 AND w.settled < w.last_offset
+                ORDER BY s.base DESC LIMIT 1) f) o ON true
+ WHERE q.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.group_partitions IS 'Position of each consumer group of the current tenant in each partition that it reads.';
+COMMENT ON COLUMN queen.group_partitions.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.group_partitions.consumer_group IS 'Name of the consumer group. __QUEUE_MODE__ is the group of consumers that name none.';
+COMMENT ON COLUMN queen.group_partitions.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.group_partitions.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.group_partitions.settled IS 'Highest offset that the group has settled or that retention has removed. -1 if there is none.';
+COMMENT ON COLUMN queen.group_partitions.last_offset IS 'Highest offset ever assigned in the partition. -1 before the first message.';
+COMMENT ON COLUMN queen.group_partitions.pending IS 'Messages that wait for delivery to the group, without those in processing.';
+COMMENT ON COLUMN queen.group_partitions.processing IS 'Messages under an active lease of the group.';
+COMMENT ON COLUMN queen.group_partitions.lease_id IS 'Id of the active lease. NULL if there is none.';
+COMMENT ON COLUMN queen.group_partitions.lease_expires_at IS 'When the lease expires. NULL if there is none.';
+COMMENT ON COLUMN queen.group_partitions.retries IS 'Counted failures of the messages that are delivered next.';
+COMMENT ON COLUMN queen.group_partitions.oldest_pending_at IS 'When the oldest pending message was stored. NULL if none is pending.';
+COMMENT ON COLUMN queen.group_partitions.oldest_unsettled_at IS 'When the oldest message that the group has not settled was stored. NULL if there is none.';
+COMMENT ON COLUMN queen.group_partitions.lag_seconds IS 'Age in seconds of the oldest message that the group has not settled. 0 if there is none.';
+
+-- Counts dead letters by queue and consumer group. The counts come from dlq_tally, and the times from the index of dead
+-- letters.
+CREATE VIEW queen.dlq_depth WITH (security_barrier) AS
+WITH kinds AS (
+    -- Evaluate the tenant even if there are no rows, so that a session without the right to set its tenant gets an error.
+    SELECT one.*
+      FROM (SELECT queen.current_tenant() AS tenant OFFSET 0) me
+     CROSS JOIN LATERAL (SELECT t.queue, t.consumer_group, t.kind, t.status, sum(t.n) AS n
+                           FROM queen.dlq_tally t
+                          WHERE t.tenant = me.tenant
+                          GROUP BY t.queue, t.consumer_group, t.kind, t.status HAVING sum(t.n) > 0) one)
+SELECT k.queue,
+       k.consumer_group,
+       coalesce(sum(k.n) FILTER (WHERE k.status IN ('pending', 'approved')), 0)::bigint AS dead_letters,
+       min(o.failed_at) AS oldest_failed_at,
+       max(w.failed_at) AS newest_failed_at,
+       coalesce(sum(k.n) FILTER (WHERE k.status = 'pending'), 0)::bigint   AS pending,
+       coalesce(sum(k.n) FILTER (WHERE k.status = 'approved'), 0)::bigint  AS approved,
+       coalesce(sum(k.n) FILTER (WHERE k.status = 'replayed'), 0)::bigint  AS replayed,
+       coalesce(sum(k.n) FILTER (WHERE k.status = 'discarded'), 0)::bigint AS discarded
+  FROM kinds k
+  LEFT JOIN LATERAL (SELECT r.failed_at FROM queen.dead_letter_record r
+                      WHERE r.kind = k.kind AND r.status = k.status AND k.status IN ('pending', 'approved')
+                      ORDER BY r.failed_at, r.id LIMIT 1) o ON true
+  LEFT JOIN LATERAL (SELECT r.failed_at FROM queen.dead_letter_record r
+                      WHERE r.kind = k.kind AND r.status = k.status AND k.status IN ('pending', 'approved')
+                      ORDER BY r.failed_at DESC, r.id DESC LIMIT 1) w ON true
+ GROUP BY k.queue, k.consumer_group;
+COMMENT ON VIEW queen.dlq_depth IS 'Number of dead letters of the current tenant, by queue and consumer group.';
+COMMENT ON COLUMN queen.dlq_depth.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.dlq_depth.consumer_group IS 'The consumer group that could not process the messages.';
+COMMENT ON COLUMN queen.dlq_depth.dead_letters IS 'Number of pending and approved dead letters.';
+COMMENT ON COLUMN queen.dlq_depth.oldest_failed_at IS 'When the oldest pending or approved dead letter was created. NULL if there is none.';
+COMMENT ON COLUMN queen.dlq_depth.newest_failed_at IS 'When the newest pending or approved dead letter was created. NULL if there is none.';
+COMMENT ON COLUMN queen.dlq_depth.pending IS 'Dead letters that are neither approved, replayed nor discarded.';
+COMMENT ON COLUMN queen.dlq_depth.approved IS 'Dead letters that are approved for a replay.';
+COMMENT ON COLUMN queen.dlq_depth.replayed IS 'Dead letters whose message was replayed.';
+COMMENT ON COLUMN queen.dlq_depth.discarded IS 'Dead letters that were discarded.';
+
+CREATE VIEW queen.dlq_partitions WITH (security_barrier) AS
+SELECT r.queue, r.partition_id, count(*) AS dead_letters
+  FROM queen.dead_letter_record r
+ WHERE r.tenant = (SELECT queen.current_tenant()) AND r.status IN ('pending', 'approved')
+ GROUP BY r.queue, r.partition_id;
+COMMENT ON VIEW queen.dlq_partitions IS 'Partitions with pending or approved dead letters. Reads all dead letters of the selected partitions.';
+COMMENT ON COLUMN queen.dlq_partitions.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.dlq_partitions.partition_id IS 'Id of the partition.';
+COMMENT ON COLUMN queen.dlq_partitions.dead_letters IS 'Number of pending and approved dead letters of the partition.';
+
+CREATE VIEW queen.replay_plans WITH (security_barrier) AS
+SELECT p.plan_id,
+       CASE WHEN p.ended_at IS NULL AND p.expires_at <= clock_timestamp() THEN 'expired' ELSE p.state END AS state,
+       p.phase,
+       p.planned,
+       p.moved,
+       p.duplicate,
+       p.failed,
+       p.gone,
+       p.refused,
+       p.planned - p.next_n AS remaining,
+       p.rate,
+       p.canary,
+       p.needs_approval,
+       p.reason,
+       p.remediation,
+       p.selection,
+       p.to_queue,
+       p.to_partition,
+       p.planned_by,
+       p.planned_at,
+       p.approved_by,
+       p.approved_at,
+       p.started_by,
+       p.started_at,
+       p.ended_at,
+       p.expires_at
+  FROM queen.replay_plan p
+ WHERE p.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.replay_plans IS 'Replay plans of the current tenant and their progress. dlq_plan_status returns more about one plan.';
+COMMENT ON COLUMN queen.replay_plans.plan_id IS 'Id of the plan.';
+COMMENT ON COLUMN queen.replay_plans.state IS 'planned, approved, running, paused, canary_done, done, cancelled or expired.';
+COMMENT ON COLUMN queen.replay_plans.phase IS 'canary while the first messages are replayed, then rest.';
+COMMENT ON COLUMN queen.replay_plans.planned IS 'Number of dead letters in the plan.';
+COMMENT ON COLUMN queen.replay_plans.moved IS 'Dead letters whose message was replayed.';
+COMMENT ON COLUMN queen.replay_plans.duplicate IS 'Dead letters that were not replayed because the destination already had the message.';
+COMMENT ON COLUMN queen.replay_plans.failed IS 'Dead letters that could not be replayed because of an error.';
+COMMENT ON COLUMN queen.replay_plans.gone IS 'Dead letters that had been deleted, replayed or discarded before the plan reached them.';
+COMMENT ON COLUMN queen.replay_plans.refused IS 'Dead letters that must not be replayed.';
+COMMENT ON COLUMN queen.replay_plans.remaining IS 'Dead letters that the plan has not reached yet.';
+COMMENT ON COLUMN queen.replay_plans.rate IS 'Messages per second.';
+COMMENT ON COLUMN queen.replay_plans.canary IS 'Number of messages that are replayed first.';
+COMMENT ON COLUMN queen.replay_plans.needs_approval IS 'Whether another person must approve the plan.';
+COMMENT ON COLUMN queen.replay_plans.reason IS 'Why the messages are replayed.';
+COMMENT ON COLUMN queen.replay_plans.remediation IS 'What was done about the cause of the failures.';
+COMMENT ON COLUMN queen.replay_plans.selection IS 'The filter or, if ids were given, their number.';
+COMMENT ON COLUMN queen.replay_plans.to_queue IS 'Queue that the messages are replayed to. NULL: each to its original queue.';
+COMMENT ON COLUMN queen.replay_plans.to_partition IS 'Partition that the messages are replayed to. NULL: each to its original partition.';
+COMMENT ON COLUMN queen.replay_plans.planned_by IS 'Who created the plan.';
+COMMENT ON COLUMN queen.replay_plans.planned_at IS 'When the plan was created.';
+COMMENT ON COLUMN queen.replay_plans.approved_by IS 'Who approved the plan, or NULL.';
+COMMENT ON COLUMN queen.replay_plans.approved_at IS 'When the plan was approved, or NULL.';
+COMMENT ON COLUMN queen.replay_plans.started_by IS 'Who started the plan, or NULL.';
+COMMENT ON COLUMN queen.replay_plans.started_at IS 'When the plan was started, or NULL.';
+COMMENT ON COLUMN queen.replay_plans.ended_at IS 'When the plan was done, cancelled or expired. NULL if it has not ended.';
+COMMENT ON COLUMN queen.replay_plans.expires_at IS 'When the plan expires. It must be approved, started and done before.';
+
+CREATE VIEW queen.timers WITH (security_barrier) AS
+SELECT t.queue,
+       t.timer_key,
+       t.partition,
+       t.deliver_at,
+       t.message_id,
+       coalesce(t.transaction_id, t.message_id::text) AS transaction_id,
+       t.last_error,
+       t.created_at,
+       t.updated_at
+  FROM queen.timer t
+ WHERE t.tenant = (SELECT queen.current_tenant());
+COMMENT ON VIEW queen.timers IS 'Messages of the current tenant that are scheduled for later. The function timer returns their payload.';
+COMMENT ON COLUMN queen.timers.queue IS 'Queue name. The queue may not exist yet.';
+COMMENT ON COLUMN queen.timers.timer_key IS 'Key to cancel or replace the message. The message id if the producer has chosen no key.';
+COMMENT ON COLUMN queen.timers.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.timers.deliver_at IS 'When the message will be stored in its queue. If this time has passed, see last_error.';
+COMMENT ON COLUMN queen.timers.message_id IS 'Id that the message will have (UUIDv7).';
+COMMENT ON COLUMN queen.timers.transaction_id IS 'Transaction id that the message will have.';
+COMMENT ON COLUMN queen.timers.last_error IS 'Why the last attempt to store the message failed. queen tries again every few seconds. NULL if no attempt has failed.';
+COMMENT ON COLUMN queen.timers.created_at IS 'When a message was first scheduled with this key.';
+COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced.';
+
+CREATE VIEW queen.maintenance WITH (security_barrier) AS
+SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at
+  FROM queen.maintenance_progress m;
+COMMENT ON VIEW queen.maintenance IS 'When automatic maintenance (retention and cleanup) last ran in this database, for all tenants.';
+COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all queues ended. NULL before the first one.';
+COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
+COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
+
+-- 90-revoke-default-rights.sql
+
+-- Revokes all rights on the new objects from every role except their owner. ALTER DEFAULT PRIVILEGES may have granted
+-- such rights when the objects were created. xtask/src/schema.rs moves the GRANT statements of the other files behind
+-- this block, so that only the rights in these statements remain.
+--
+-- An update script must end with a copy of this block, followed by its GRANT statements. The block changes only objects
+-- that this transaction has added to the extension. So rights that an administrator has granted since the installation
+-- stay.
+DO $rights$
+DECLARE
+    o record;
+BEGIN
+    FOR o IN
+        SELECT x.kind, x.name,
+               string_agg(DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, ', ') AS grantees
+          FROM (SELECT 'SCHEMA' AS kind, n.nspname::text AS name, n.nspacl AS acl, n.nspowner AS owner
+                  FROM pg_catalog.pg_namespace n
+                 WHERE n.nspname = 'queen' AND age(n.xmin) <= 0
+                UNION ALL
+                SELECT CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, c.relowner
+                  FROM pg_catalog.pg_class c
+                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e'
+                 WHERE c.relnamespace = 'queen'::regnamespace AND age(d.xmin) <= 0
+                UNION ALL
+                SELECT 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), p.proowner
+                  FROM pg_catalog.pg_proc p
+                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
+                 WHERE p.pronamespace = 'queen'::regnamespace AND age(d.xmin) <= 0
+                UNION ALL
+                SELECT 'TYPE', format_type(t.oid, NULL), t.typacl, t.typowner
+                  FROM pg_catalog.pg_type t
+                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'e'
+                 WHERE t.typnamespace = 'queen'::regnamespace AND age(d.xmin) <= 0) x
+         CROSS JOIN aclexplode(x.acl) a
+               -- Let PUBLIC use the types, because users could otherwise not declare columns and arguments of these
+               -- types.
+         WHERE a.grantee <> x.owner AND (a.grantee <> 0 OR x.kind <> 'TYPE')
+         GROUP BY x.kind, x.name
+    LOOP
+        EXECUTE format('REVOKE ALL ON %s %s FROM %s', o.kind, o.name, o.grantees);
+    END LOOP;
+END
+$rights$;
+
+-- GRANT statements of all files
+
+GRANT USAGE ON SCHEMA queen
+   TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator;
+GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.depth(bigint, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_ancestry(uuid) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_approve(uuid, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_cancel_plan(uuid, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_resume_plan(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_run(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_stats(text, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_widen(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
+   TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_batch_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) TO queen_viewer;
+GRANT EXECUTE ON FUNCTION queen.read(uuid, bigint, int) TO queen_viewer;
+GRANT EXECUTE ON FUNCTION queen.record_counts(boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_reveal(uuid, bigint) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_lease_json(uuid, int) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.run_replays(int, boolean, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.traces(uuid, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.traces_by_name(text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.transaction_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
+GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait_changes(text, int, text) TO queen_sidecar;
+GRANT SELECT ON queen.queues TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.partitions TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.consumer_groups TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.group_partitions TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.dlq_depth TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.dlq_partitions TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.replay_plans TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;
