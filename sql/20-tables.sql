@@ -466,6 +466,12 @@ CREATE TABLE queen.compatible_release (
     release text CONSTRAINT compatible_release_pkey PRIMARY KEY
 ) USING heap;
 
+-- The tables that a restore has loaded into this database (note_restore.sql). A dump does not contain these rows.
+CREATE TABLE queen.restored_table (
+    name text COLLATE "C" NOT NULL
+) USING heap;
+ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
+
 -- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
 -- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
 ALTER TABLE queen.segment SET (vacuum_truncate = off, toast.vacuum_truncate = off,
