@@ -4,11 +4,12 @@ No statement relies on earlier ones of the same connection, so PgBouncer works i
 """
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, LiteralString, NamedTuple, TypeAlias, TypeVar, overload
 from uuid import UUID
 
-from psycopg import AsyncConnection, Connection
+from psycopg import AsyncConnection, AsyncCursor, Connection, Error
 from psycopg.rows import scalar_row
 
 PUSH = """
@@ -78,15 +79,39 @@ def fetch_value(
 def fetch_value(
     connection: Connection[Any] | AsyncConnection[Any], statement: Statement, convert: Callable[[Any], T]
 ) -> T | Awaitable[T]:
-    """Run a statement on a connection of the library's user, and return its converted only value."""
+    """Run a statement on a connection of the library's user, and return its converted only value.
+
+    Raise `TypeError` at once for other objects. A caller that is not async would never await the error.
+    """
     if isinstance(connection, Connection):
         return convert(connection.cursor(row_factory=scalar_row).execute(*statement).fetchone())
+    if not isinstance(connection, AsyncConnection) and not _wraps_async_connection(connection):
+        # Only the type, because a URL can contain a password.
+        kind = type(connection)
+        given = "None" if connection is None else f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
+        raise TypeError(
+            f"expected a Connection or AsyncConnection of psycopg 3, but got {given}. With SQLAlchemy, use the driver "
+            "postgresql+psycopg and pass session.connection().connection.driver_connection. With Django, pass "
+            "django.db.connection.connection inside transaction.atomic()"
+        )
 
     async def fetch() -> T:
         cursor = await connection.cursor(row_factory=scalar_row).execute(*statement)
         return convert(await cursor.fetchone())
 
     return fetch()
+
+
+def _wraps_async_connection(candidate: Any) -> bool:
+    """Return whether an object hands out the cursors of an `AsyncConnection`, as a wrapper for tracing does."""
+    try:
+        cursor = candidate.cursor(row_factory=scalar_row)
+        return isinstance(cursor, AsyncCursor) or inspect.iscoroutinefunction(cursor.execute)
+    except Error:
+        # The wrapped connection is closed or broken, which the caller may want to handle.
+        raise
+    except Exception:
+        return False
 
 
 class WorkerConnection:

@@ -91,7 +91,8 @@ class Job(Generic[P, R]):
     ) -> UUID | Awaitable[UUID]:
         """Enqueue a call of the function with these arguments, and return the id of the job.
 
-        The job exists when the connection's transaction commits. The arguments must be JSON.
+        The job exists when the connection's transaction commits. The arguments must be JSON. Raises `TypeError` unless
+        the connection is one of psycopg 3.
         """
         body: dict[str, Any] = {"job_type": self.name, "payload": self._signature.bind(*args, **kwargs).arguments}
         if self._correlation_id:
