@@ -459,7 +459,10 @@ CREATE TABLE queen.version_history (
     at           timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp()
 ) USING heap;
 ALTER TABLE queen.version_history REPLICA IDENTITY FULL;
-INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+DO $installed$
+BEGIN
+  INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+END $installed$;
 
 -- The release whose behaviour this database keeps. Without a row, it has today's.
 CREATE TABLE queen.compatible_release (

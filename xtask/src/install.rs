@@ -1,6 +1,7 @@
 //! Installs the extension into a PostgreSQL.
 
-use crate::{NAME, VERSION, build, postgres::Postgres, schema};
+use crate::released::{self, Release};
+use crate::{NAME, VERSION, build, postgres::Postgres, schema, update};
 use eyre::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,21 +28,33 @@ pub fn run(root: &Path, postgres: &Postgres, profile: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the files of PostgreSQL's `extension` folder: the control files, the install scripts and the upgrade scripts of
-/// `queen` and `queen_shards`.
+/// Returns the files of PostgreSQL's `extension` folder for `queen` and `queen_shards`: the control files, the install
+/// scripts of all versions, and a script that leads from each release to this version.
 pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
-    let sql = root.join("sql");
-    let control = format!("{NAME}.control");
-    let text = fs::read_to_string(root.join(&control))?.replace("@CARGO_VERSION@", VERSION);
-    let mut files = vec![(control, text.into_bytes()), (schema::file_name(), schema::assemble(&sql)?.into_bytes())];
-    for script in schema::upgrade_scripts(&sql)? {
-        let name = script.file_name().unwrap_or_default().to_string_lossy();
-        files.push((name.into_owned(), fs::read(&script)?));
+    let queen = (NAME, "queen.control", schema::assemble(&root.join("sql"))?);
+    let shards =
+        ("queen_shards", "shards/queen_shards.control", fs::read_to_string(root.join("shards/queen_shards.sql"))?);
+    let mut files = Vec::new();
+    for (name, control, script) in [queen, shards] {
+        let current = Release { version: VERSION.to_owned(), script };
+        let mut releases = released::of(root, name)?;
+        releases.retain(|release| release.version != VERSION);
+        for release in &releases {
+            let update = match name {
+                NAME => {
+                    update::of_queen(&root.join("sql/update"), &releases, &current)?.replace("@FROM@", &release.version)
+                }
+                _ => update::of_shards(release, &current)?,
+            };
+            files.push((format!("{name}--{}--{VERSION}.sql", release.version), update));
+        }
+        files.extend(releases.into_iter().chain([current]).map(|r| (format!("{name}--{}.sql", r.version), r.script)));
+        files.push((
+            format!("{name}.control"),
+            fs::read_to_string(root.join(control))?.replace("@CARGO_VERSION@", VERSION),
+        ));
     }
-    let control = fs::read_to_string(root.join("shards/queen_shards.control"))?.replace("@CARGO_VERSION@", VERSION);
-    files.push(("queen_shards.control".to_owned(), control.into_bytes()));
-    files.push((format!("queen_shards--{VERSION}.sql"), fs::read(root.join("shards/queen_shards.sql"))?));
-    Ok(files)
+    Ok(files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect())
 }
 
 /// Writes a new file, and renames it over the old one. So a running PostgreSQL keeps the library that it has loaded,

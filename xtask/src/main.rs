@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo xtask schema                           print the install script
-//! cargo xtask schema --write | --check         write it to sql/full/, or check that the file there is current
+//! cargo xtask schema --write | --check         write it to sql/full/, or check that it and the released ones are right
 //! cargo xtask layers                           check which module uses which, see layers.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/
@@ -17,8 +17,10 @@ mod layers;
 mod licences;
 mod package;
 mod postgres;
+mod released;
 mod rust_paths;
 mod schema;
+mod update;
 
 use eyre::{Result, bail};
 use postgres::Postgres;
@@ -52,8 +54,8 @@ fn run() -> Result<()> {
     let root = root();
     match args.as_slice() {
         ["schema"] => print!("{}", schema::assemble(&root.join("sql"))?),
-        ["schema", "--write"] => schema::write(&root.join("sql"))?,
-        ["schema", "--check"] => schema::check(&root.join("sql"))?,
+        ["schema", "--write"] => schema::write(&root.join("sql")).and_then(|()| released::check(&root))?,
+        ["schema", "--check"] => released::check(&root).and_then(|()| schema::check(&root.join("sql")))?,
         ["layers"] => layers::check(&root)?,
         ["install", rest @ ..] if rest.len() <= 2 => {
             install::run(&root, &Postgres::find(rest.first().copied())?, rest.get(1).copied().unwrap_or("release"))?

@@ -3,7 +3,7 @@
 //! Each line of the list is a path relative to `sql/`. `functions/*.sql` means all scripts of that folder, sorted by name.
 //! `#` begins a comment. Each script must be in the list exactly once, so that no function is forgotten. Two kinds of
 //! scripts are not in the list:
-//! - upgrade scripts (`queen--FROM--TO.sql`), which are installed unchanged
+//! - `update/`, which has the parts of the update script
 //! - `full/`, which has the assembled script of each version, so that reviewers see changes of the schema
 //!
 //! The GRANT statements of all files are moved to the end, because `90-revoke-default-rights.sql` first revokes all rights that come
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// Stops psql, because the script must be run by `CREATE EXTENSION`.
 const GUARD: &str = r#"\echo Use "CREATE EXTENSION queen" to load this file. \quit"#;
 
-pub fn file_name() -> String {
+fn file_name() -> String {
     format!("{NAME}--{VERSION}.sql")
 }
 
@@ -76,24 +76,8 @@ pub fn check(sql: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the paths of the upgrade scripts, sorted by name.
-pub fn upgrade_scripts(sql: &Path) -> Result<Vec<PathBuf>> {
-    let mut scripts: Vec<PathBuf> = folder_entries(sql)?
-        .into_iter()
-        .filter(|path| path.file_name().is_some_and(|n| is_upgrade_script(&n.to_string_lossy())))
-        .collect();
-    scripts.sort();
-    Ok(scripts)
-}
-
 fn current_file(sql: &Path) -> PathBuf {
     sql.join("full").join(file_name())
-}
-
-fn is_upgrade_script(file: &str) -> bool {
-    file.strip_prefix(NAME)
-        .and_then(|rest| rest.strip_suffix(".sql"))
-        .is_some_and(|rest| rest.matches("--").count() == 2 && rest.starts_with("--"))
 }
 
 /// Returns the files of `install.list` in order, relative to `sql`.
@@ -126,7 +110,7 @@ fn all_scripts(sql: &Path) -> Result<BTreeSet<String>> {
         scripts.extend(folder_scripts(sql, &folder)?);
         for path in folder_entries(&sql.join(&folder))? {
             let name = relative_path(sql, &path)?;
-            if path.is_dir() && name != "full" {
+            if path.is_dir() && name != "full" && name != "update" {
                 folders.push(name);
             }
         }
@@ -134,12 +118,12 @@ fn all_scripts(sql: &Path) -> Result<BTreeSet<String>> {
     Ok(scripts)
 }
 
-/// Returns the scripts of one folder, sorted by name. Leaves out upgrade scripts and subfolders.
+/// Returns the scripts of one folder, sorted by name. Leaves out subfolders.
 fn folder_scripts(sql: &Path, folder: &str) -> Result<Vec<String>> {
     let mut scripts = Vec::new();
     for path in folder_entries(&sql.join(folder))? {
         let name = relative_path(sql, &path)?;
-        if path.is_file() && name.ends_with(".sql") && !is_upgrade_script(&name) {
+        if path.is_file() && name.ends_with(".sql") {
             scripts.push(name);
         }
     }
@@ -205,7 +189,7 @@ mod tests {
                 ("20-b.sql", "b;\n"),
                 ("functions/z.sql", "z;"),
                 ("functions/y.sql", "\ny;\n"),
-                ("queen--0.1.0--0.2.0.sql", "step;"),
+                ("update/0.2.0.sql", "step;"),
                 ("full/queen--0.0.9.sql", "old;"),
             ],
         );
@@ -213,7 +197,6 @@ mod tests {
         let lines: Vec<&str> = script.lines().filter(|l| l.ends_with(';')).collect();
         assert!(script.starts_with(GUARD));
         assert_eq!(lines, ["b;", "y;", "z;", "a;"]);
-        assert_eq!(upgrade_scripts(&sql.0).unwrap(), [sql.0.join("queen--0.1.0--0.2.0.sql")]);
     }
 
     #[test]
@@ -245,12 +228,5 @@ mod tests {
     fn listed_files_that_do_not_exist_are_an_error() {
         let sql = Sql::new("missing", &[("install.list", "a.sql\n")]);
         assert!(sql.error().contains("sql/a.sql does not exist"), "{}", sql.error());
-    }
-
-    #[test]
-    fn names_of_upgrade_scripts_have_two_versions() {
-        assert!(is_upgrade_script("queen--0.1.0--0.2.0.sql"));
-        assert!(!is_upgrade_script("queen--0.1.0.sql"));
-        assert!(!is_upgrade_script("functions/queen.sql"));
     }
 }
