@@ -14,8 +14,8 @@
 
 use crate::broker::{choose_partitions, maintenance, replay_plan, timer};
 use crate::pg::lock_timeout::with_lock_timeout;
-use crate::pg::schedule;
 use crate::pg::worker::{self, Worker};
+use crate::pg::{extension_version, schedule};
 use crate::settings;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BgWorkerStartTime, SignalWakeFlags};
 use pgrx::pg_sys::{Datum, Oid};
@@ -118,6 +118,11 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
         // Schedule the database's next worker before doing any work, because scheduling it afterwards could overwrite
         // an earlier start time that a session has requested meanwhile.
         schedule::postpone(database);
+        if let Err(error) = BackgroundWorker::transaction(extension_version::require_current) {
+            let hint = error.hint.unwrap_or_default();
+            pgrx::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
+            return;
+        }
         let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
         let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
         // Append due scheduled messages to their queues in a separate transaction, because appending locks partitions

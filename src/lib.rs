@@ -26,6 +26,7 @@ pub extern "C-unwind" fn _PG_init() {
     settings::declare();
     pg::table_layout::register();
     pg::invalidation::register();
+    pg::extension_version::register();
     commit::register();
     pg::shared_memory::register();
     background_worker::register();

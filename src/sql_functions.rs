@@ -5,7 +5,7 @@
 #![allow(unsafe_code)]
 
 use crate::api;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Arguments, DeclaredArgument, NoArguments};
 use crate::pg::function_call::{Access, Call, run};
@@ -52,6 +52,24 @@ fn arguments_of<'a, A: Arguments<'a>>(_: fn(&'a Call, A) -> Result<Datum>) -> Ve
 }
 
 export!(queen_declared_arguments => Reads declared_arguments);
+
+export!(queen_begin_update => Nothing begin_update);
+
+/// Tells the update script the version of this library. The background work, which has waited for the update, starts
+/// at its commit.
+fn begin_update(call: &Call, _: NoArguments) -> Result<Datum> {
+    crate::pg::transaction::wake_worker();
+    Ok(call.value(Value::Text(queen_core::version::CURRENT)))
+}
+
+// Symbols of released install scripts, without which neither those scripts nor pg_upgrade could run. A database that
+// has these functions has another version, so their calls end in that error.
+export!(queen_same_person => Reads removed);
+export!(queen_dlq_replay_row => Reads removed);
+
+fn removed(_: &Call, _: NoArguments) -> Result<Datum> {
+    Err(error(ErrorKind::VersionMismatch, "this function belongs to an older version of queen"))
+}
 
 sql_functions! {
     queen_push => Writes api::push::push;

@@ -6,11 +6,13 @@ use crate::pg::datum::Value;
 use crate::pg::error::raise;
 use crate::pg::function_arguments::Arguments;
 use crate::pg::memory_context::TemporaryContext;
-use crate::pg::transaction;
+use crate::pg::{extension_version, transaction};
 use pgrx::pg_sys::{self, Datum};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
+    /// Uses no table, so it works with every version of the extension.
+    Nothing,
     Reads,
     Writes,
 }
@@ -20,6 +22,9 @@ pub fn run(fcinfo: pg_sys::FunctionCallInfo, access: Access, body: fn(&Call) -> 
     // SAFETY: a PostgreSQL error can safely jump out of `run()`, because only values in the closure have destructors.
     let outcome = unsafe {
         pg_sys::submodules::panic::pgrx_extern_c_guard(|| {
+            if access != Access::Nothing {
+                extension_version::require_current()?;
+            }
             if access == Access::Writes {
                 // Raise an error in a read-only transaction, because the broker bypasses PostgreSQL's executor, which
                 // normally refuses writes in such a transaction.

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod database;
 pub mod datum;
 pub mod error;
+pub mod extension_version;
 pub mod function_arguments;
 pub mod function_call;
 pub mod guc;

@@ -94,11 +94,13 @@ pub fn text() -> &'static str {
     BackgroundWorker::get_extra()
 }
 
+/// Returns whether the database has the extension in the version of this library.
 pub fn has_extension() -> bool {
-    pgrx::Spi::get_one::<bool>("SELECT pg_catalog.to_regclass('queen.queue') IS NOT NULL")
-        .ok()
-        .flatten()
-        .unwrap_or(false)
+    super::extension_version::require_current().is_ok()
+        && pgrx::Spi::get_one::<bool>("SELECT pg_catalog.to_regclass('queen.queue') IS NOT NULL")
+            .ok()
+            .flatten()
+            .unwrap_or(false)
 }
 
 /// Lets the background worker sleep, and ends its process if the worker was terminated during the sleep.

@@ -78,6 +78,8 @@ pub enum ErrorKind {
     TimersBadRequest,
     /// A message is scheduled too far in the future.
     TimerHorizonExceeded,
+    /// The database has another version of the extension than the library.
+    VersionMismatch,
     /// queen has a bug.
     Internal,
 }
@@ -119,6 +121,7 @@ impl ErrorKind {
         Self::DeadLetterNotFound,
         Self::TimersBadRequest,
         Self::TimerHorizonExceeded,
+        Self::VersionMismatch,
         Self::Internal,
     ];
 
@@ -160,6 +163,7 @@ impl ErrorKind {
             Self::DeadLetterNotFound => ("QN027", 404, "dead_letter_not_found"),
             Self::TimersBadRequest => ("QN029", 400, "timers_bad_request"),
             Self::TimerHorizonExceeded => ("QN030", 403, "timer_horizon_exceeded"),
+            Self::VersionMismatch => ("55000", 503, "version_mismatch"),
             Self::Internal => ("XX000", 500, "internal"),
         }
     }

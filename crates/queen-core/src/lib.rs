@@ -29,5 +29,6 @@ pub mod replay_plan;
 pub mod retry;
 pub mod seen_transactions;
 pub mod segment;
+pub mod version;
 
 pub use error::{Error, ErrorKind};
