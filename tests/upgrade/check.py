@@ -1,0 +1,49 @@
+#!/usr/bin/env python3
+"""Checks that stored data and the SQL interface of queen survive an upgrade. Needs psycopg 3 and a superuser.
+
+  fill    --dsn DSN --expect FILE [--freeze]   stores a data set in an empty database, and writes what must stay true
+  check   --dsn DSN --expect FILE              compares everything, then pushes and pops on (use a copy: it changes data)
+  surface --dsn DSN                            prints the public functions, types, views, roles and settings as JSON
+  compat  --dsn DSN --surface FILE             fails if something in FILE is gone, has moved, or has lost a right
+  schema  --dsn DSN [--same-as DSN]            prints every object of the extension, or compares two databases
+
+The last line is a figure (`surface` and plain `schema` write it to stderr). The exit status is 1 after a failure.
+
+Names, payloads and offsets are the same in every run of `fill`. Ids and times differ, so a dump and its expect file
+belong together. Before a dump is restored, create the roles: CREATE ROLE upg_app; CREATE ROLE upg_operator;
+"""
+
+import argparse
+import sys
+
+from catalog import schema
+from checks import check
+from stored_data import fill
+from surface import compat, surface
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    commands = parser.add_subparsers(required=True)
+    made = {}
+    for command in (fill, check, surface, compat, schema):
+        made[command] = commands.add_parser(command.__name__)
+        made[command].add_argument("--dsn", required=True)
+        made[command].set_defaults(command=command)
+    made[fill].add_argument("--expect", default="expect.json", help="the file to write")
+    made[fill].add_argument(
+        "--freeze", action="store_true", help="keep leases, pauses, plans and timers alive for 50 years"
+    )
+    made[check].add_argument("--expect", required=True)
+    made[compat].add_argument("--surface", required=True)
+    made[compat].add_argument(
+        "--allow", action="append", default=[], metavar="NAME", help="accept changes of this object"
+    )
+    made[compat].add_argument("--strict", action="store_true", help="also fail if a default has changed")
+    made[schema].add_argument("--same-as", metavar="DSN")
+    options = parser.parse_args()
+    sys.exit(options.command(options))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,264 @@
+"""Checks that the stored data is whole, and that work with it goes on."""
+
+import json
+import time
+
+import psycopg
+from database import ONCE, THIRD_TENANT, Database
+from questions import answer, each_question
+
+
+def differences(wanted, found, path=""):
+    """Yields what `found` lacks. It may have more keys than `wanted`, because new columns are allowed."""
+    if isinstance(wanted, dict) and isinstance(found, dict):
+        for key, value in wanted.items():
+            yield from differences(value, found[key], f"{path}.{key}") if key in found else [f"{path}.{key} is gone"]
+    elif isinstance(wanted, list) and isinstance(found, list):
+        if len(wanted) != len(found):
+            yield f"{path} has {len(found)} elements instead of {len(wanted)}"
+        else:
+            for n, pair in enumerate(zip(wanted, found)):
+                yield from differences(*pair, f"{path}[{n}]")
+    elif wanted != found:
+        yield f"{path} is {found!r:.80} instead of {wanted!r:.80}"
+
+
+def expect(wanted, found):
+    problems = list(differences(wanted, found))
+    assert not problems, "; ".join(problems[:3]).strip() + (
+        f" (and {len(problems) - 3} more)" if len(problems) > 3 else ""
+    )
+
+
+def drain(db, queue, group, partition=None):
+    got = []
+    for _ in range(200):
+        messages = db.pop(queue, group, 7, partition)
+        if not messages:
+            break
+        got += messages
+        expect(len(messages), db.complete(messages))
+    return got
+
+
+def steps(db, facts):
+    """Yields (name, function). The comparisons come first, because the later steps change the data."""
+    answers, plans = facts["answers"], facts["plans"]
+    for name, tenant, sql in each_question(facts):
+        yield name, lambda: expect(answers[name], answer(db, tenant, sql))
+    yield "verify before", lambda: expect([], db.rows("SELECT * FROM queen.verify()"))
+
+    def login_is_not_invented():
+        event = db.one("SELECT to_jsonb(e) FROM queen.dlq_events(max_rows => 1000) e WHERE actor = 'upg_operator'")
+        assert event.get("login") in (None, "", "upg_operator"), f"the audit log names the login {event['login']!r}"
+
+    yield "login of an old event", login_is_not_invented
+
+    def settle(lease):
+        partition, first = lease["messages"][0]
+        assert db.one("SELECT queen.renew_lease(%s::uuid, 60)", lease["id"]) or lease["how"] == "ack", (
+            "renew_lease does not find it"
+        )
+        if lease["how"] == "ack_lease":
+            expect(len(lease["messages"]), db.one("SELECT queen.ack_lease(%s::uuid)", lease["id"]))
+        elif lease["how"] == "release":
+            expect(1, db.one("SELECT queen.release(%s::uuid)", lease["id"]))
+        elif lease["how"] == "nack":
+            expect({"success": True}, db.nack({"lease_id": lease["id"], "transaction_id": first}, "no"))
+        else:
+            expect(
+                True,
+                db.one(
+                    "SELECT success FROM queen.ack(%s::uuid, %s, 'completed', %s, %s::uuid)",
+                    partition,
+                    lease["messages"][-1][1],
+                    lease["group"],
+                    lease["id"],
+                ),
+            )
+
+    for lease in facts["leases"]:
+        yield f"live lease of group {lease['group']}: {lease['how']}", lambda: settle(lease)
+
+    def rest_arrives(group):
+        settled = {
+            row["partition"]: row["settled"]
+            for row in answers["positions"]
+            if (row["queue"], row["consumer_group"]) == ("up.orders", group)
+        }
+        completed = [
+            message
+            for lease in facts["leases"]
+            if lease["group"] == group and lease["how"] in ("ack", "ack_lease")
+            for message in lease["messages"]
+        ]
+        wanted = [
+            [m["partition"], m["offset"], m["message_id"]]
+            for m in answers["messages"]
+            if m["queue"] == "up.orders"
+            and m["offset"] > settled.get(m["partition"], 1 << 60)
+            and [m["partition_id"], m["transaction_id"]] not in completed
+        ]
+        got = drain(db, "up.orders", group, {"named": "bob", "retrying": "ada"}.get(group))
+        expect(wanted, sorted(([m["partition"], m["offset"], str(m["message_id"])] for m in got), key=lambda m: m[0]))
+        if group == "retrying":
+            expect(3, got[0]["delivery_attempt"])
+
+    for group in ("billing", "late", "named", "retrying", "one", "wide", "nacker", "releaser", "acker"):
+        yield f"group {group} gets the rest, in order", lambda: rest_arrives(group)
+
+    def paused_group():
+        expect([], db.pop("up.orders", "paused"))
+        db.rows("SELECT queen.resume_group('up.orders', 'paused')")
+        expect(["ada-6", "ada-7"], [m["transaction_id"] for m in drain(db, "up.orders", "paused")])
+
+    yield "paused group", paused_group
+    yield "conflation", lambda: expect([{"transaction_id": "ada-7"}], db.pop("up.orders", "latest", 5, "ada"))
+    yield "pause after a failure", lambda: expect([], db.pop("up.backoff", "g"))
+    yield "encrypted messages", lambda: expect([1, 2], [m["payload"]["order"] for m in drain(db, "up.secret", "g")])
+    yield "duplicate", lambda: expect({"status": "duplicate", "offset": 17}, db.push("up.orders", "bob", "bob-17", 0))
+    yield "process_once", lambda: expect(False, db.one("SELECT queen.process_once('billing', %s::uuid)", ONCE))
+
+    def new_traffic():
+        for partition in ("ada", "new"):
+            db.push("up.orders", partition, f"{partition}-after", 1)
+        expect(
+            [["ada", 8], ["new", 0]], sorted([m["partition"], m["offset"]] for m in drain(db, "up.orders", "billing"))
+        )
+        db.push("up.trimmed", "p", "after", 2)
+        expect([1, 2], [m["offset"] for m in drain(db, "up.trimmed", "new group")])
+        db.push("up.new", "p", "first", 1)
+        expect([{"transaction_id": "first"}], drain(db, "up.new", "g"))
+
+    yield "new messages, partitions, groups and queues", new_traffic
+
+    def same_failure():
+        db.push("up.pay", "p15", "pay-after", 1)
+        db.bury("up.pay", "g", "p15", "card 99 declined")
+        [wanted] = [d for d in answers["dead letters"] if d["transaction_id"] == "pay-15"]
+        expect(
+            {key: wanted[key] for key in ("fingerprint", "failure_class", "error_code")},
+            db.rows("SELECT * FROM queen.dlq('up.pay') WHERE transaction_id = 'pay-after'")[0],
+        )
+
+    yield "the same failure has the same fingerprint", same_failure
+
+    def replay_fails_again():
+        message = db.bury("up.pay", "g", "p00", "still broken")
+        expect(1, db.one("SELECT hops FROM queen.dlq('up.pay') WHERE message_id = %s", message["message_id"]))
+
+    yield "a stored replay fails again: hops", replay_fails_again
+
+    def copy_is_not_copied():
+        db.bury("up.copies", "g", "p", "broken copy")
+        expect(0, db.one("SELECT count(*) FROM queen.messages('up.copies-of-copies')"))
+
+    yield "a stored copy of a dead letter is not copied again", copy_is_not_copied
+
+    def finish(name, *calls):
+        db.act_as("bob")
+        for call in calls:
+            db.rows(f"SELECT queen.{call}(%s::uuid)", plans[name])
+        expect("done", db.run_plan_until(plans[name], "done"))
+        expect(True, db.one("SELECT moved = planned FROM queen.replay_plans WHERE plan_id = %s::uuid", plans[name]))
+
+    for name, *calls in [
+        ("planned", "dlq_approve", "dlq_run"),
+        ("approved", "dlq_run"),
+        ("paused", "dlq_resume_plan"),
+        ("canary_done", "dlq_widen"),
+    ]:
+        yield f"plan in state {name} runs to its end", lambda: finish(name, *calls)
+    yield (
+        "approved repair",
+        lambda: expect(
+            "repaired", db.one("SELECT queen.dlq_repair(%s::uuid, %s::json, 'fix') ->> 'result'", *facts["repair"])
+        ),
+    )
+    if db.has("dlq_note"):  # Since then, the steps of a plan name its queue.
+        yield (
+            "the audit log of a queue has the end of an old plan",
+            lambda: expect(
+                1,
+                db.one(
+                    "SELECT count(*) FROM queen.dlq_events('up.pay', %s::uuid) WHERE action = 'plan_done'",
+                    plans["approved"],
+                ),
+            ),
+        )
+    for queue in ("up.secret", "up.redacted"):
+
+        def move():
+            expect(
+                "moved",
+                db.one("SELECT queen.dlq_move_v1(id, 'up.moved', queue) ->> 'result' FROM queen.dlq(%s)", queue),
+            )
+            expect([{"payload": {"order": 0, "iban": "XX0000"}}], db.pop("up.moved", "g", 1, queue))
+
+        yield f"dead letter of {queue} is moved with its payload", move
+
+    def text_runbook():
+        with db.connection.transaction():
+            db.rows(f"SET LOCAL queen.tenant = '{THIRD_TENANT}'")
+            expect([{"transaction_id": "stored"}], db.pop("up.wiki", "g"))
+            expect("wiki/orders", db.one("SELECT queen.configure('up.wiki', '{\"leaseTime\": 9}') ->> 'runbook'"))
+
+    if facts.get("text_runbook"):
+        yield "queue whose stored runbook is no web address", text_runbook
+    if facts.get("parallel"):
+        yield (
+            "parallel partition",
+            lambda: expect(facts["parallel"], sorted(m["transaction_id"] for m in drain(db, "up.jobs", "workers"))),
+        )
+    if facts.get("timers"):
+
+        def timers():
+            db.rows("SELECT queen.cancel_timer('up.timers', 'cancel')")
+            db.rows("SELECT queen.push('up.timers', '\"soon\"', 'p', delay => '0.1 s', timer_key => 'remind')")
+            time.sleep(0.3)
+            db.rows("CALL queen.run_timers()")
+            got = next((m for m in (time.sleep(0.1) or db.pop("up.timers", "g", 5) for _ in range(50)) if m), [])
+            expect([{"payload": "soon"}], got)
+            expect([{"timer_key": "sealed"}], db.rows("SELECT timer_key FROM queen.timers"))
+
+        yield "timers are cancelled, replaced and fired", timers
+
+    yield "user function that pushes", lambda: expect("queued", db.one("SELECT shop.notify('1')"))
+
+    def as_application():
+        with db.connection.transaction():
+            db.rows("SET LOCAL ROLE upg_app")
+            expect({"status": "queued"}, db.push("up.new", "p", "by the application", 1))
+            assert db.rows("SELECT * FROM queen.queues"), "the view is empty"
+
+    yield "a role with direct grants pushes, and reads queen.queues", as_application
+
+    def maintain():
+        db.rows("SELECT queen.maintain()")
+        expect(1, db.one("SELECT count(*) FROM queen.messages('up.kept')"))
+        expect([], db.rows("SELECT * FROM queen.verify()"))
+
+    yield "maintain, and verify after", maintain
+
+
+def check(options):
+    with open(options.expect) as file:
+        facts = json.load(file)
+    db = Database(options.dsn)
+    passed = total = 0
+    for name, step in steps(db, facts):
+        total += 1
+        try:
+            step()
+            passed += 1
+        except (AssertionError, LookupError, TypeError, ValueError, psycopg.Error) as error:
+            text = (str(error) or type(error).__name__).splitlines()[0]
+            print(f"FAIL {name}: {getattr(error, 'sqlstate', None) or ''} {text}".replace(":  ", ": "))
+            for _ in range(100 if db.connection.closed else 0):
+                try:
+                    db.connect()
+                    break
+                except psycopg.OperationalError:
+                    time.sleep(0.3)
+    print(f"{passed} of {total} checks passed")
+    return int(passed < total)

@@ -1,0 +1,104 @@
+//! What a release has offered to programs still works: its surface, the examples of its documents, and its golden
+//! tests. A program for 0.0.1 gets the switch.
+
+use crate::{examples, frozen, markdown, releases, try_check};
+use queen_tests::{Cluster, SUPERUSER, compare, shared_cluster};
+use std::fs;
+use std::process::Command;
+
+fn database_for(cluster: &Cluster, release: &str) -> String {
+    let database = cluster.fresh_database_blocking();
+    cluster.psql(&database, &format!("SELECT queen.set_compatibility('{release}')"));
+    database
+}
+
+/// Compares the differences from a release with the file that lists them. There, a line that begins with `# ` gives the
+/// reason for the lines below it.
+fn assert_listed(release: &str, file: &str, found: &str) {
+    let listed = fs::read_to_string(frozen(release, "differences").join(file)).unwrap_or_default();
+    let has_reasons = listed.split("\n\n").all(|entry| entry.is_empty() || entry.starts_with("# "));
+    assert!(has_reasons, "{release}/differences/{file}: each paragraph begins with its reason");
+    let lines = |text: &str| -> String {
+        text.lines().filter(|line| !line.is_empty() && !line.starts_with("# ")).flat_map(|line| [line, "\n"]).collect()
+    };
+    let (listed, found) = (lines(&listed), lines(found));
+    assert!(listed == found, "{release}/differences/{file}\n{}", compare::diff(&listed, &found));
+}
+
+/// Leaves out the parts of a diff that are equal.
+fn changed_lines(diff: &str) -> String {
+    let is_change =
+        |line: &&str| ![" ", "@@", "--- expected", "+++ actual"].iter().any(|start| line.starts_with(start));
+    diff.lines().filter(is_change).flat_map(|line| [line, "\n"]).collect()
+}
+
+#[test]
+fn nothing_of_a_recorded_surface_is_gone() {
+    for release in releases() {
+        let (database, surface) = (database_for(shared_cluster(), release), frozen(release, "surface.json"));
+        shared_cluster().psql(
+            SUPERUSER,
+            &format!("ALTER DATABASE {database} SET queen.default_parallel = '{}'", default_parallel(release)),
+        );
+        let (_, output) = try_check("compat", &database, &["--strict", "--surface", surface.to_str().expect("a path")]);
+        assert_listed(release, "surface.txt", &output);
+    }
+}
+
+/// The clusters of the tests set `queen.default_parallel`. This is the value that users have.
+fn default_parallel(release: &str) -> &'static str {
+    if release == "0.0.1" { "none" } else { "default" }
+}
+
+#[test]
+fn the_examples_of_the_documents_print_the_same() {
+    for release in releases() {
+        // The examples create roles, which belong to the cluster.
+        let cluster: &'static Cluster =
+            Box::leak(Box::new(Cluster::start_with(&[("queen.default_parallel", default_parallel(release))])));
+        let mut pages: Vec<_> = fs::read_dir(frozen(release, "examples")).expect("examples").flatten().collect();
+        pages.sort_by_key(fs::DirEntry::file_name);
+        let run = |page: &fs::DirEntry| {
+            let blocks = markdown::blocks(&fs::read_to_string(page.path()).expect("a page"));
+            let name = page.file_name().into_string().expect("a name");
+            examples::failures(cluster, &database_for(cluster, release), &name, &blocks).expect("psql").concat()
+        };
+        assert_listed(release, "examples.txt", &changed_lines(&pages.iter().map(run).collect::<String>()));
+        assert_eq!(queen_tests::defects(&cluster.log()), [""; 0]);
+    }
+}
+
+#[test]
+fn the_golden_tests_print_the_same() {
+    for release in releases() {
+        let cluster = Cluster::start();
+        let run = |script: &str| {
+            let psql = cluster.psql_command(&database_for(&cluster, release));
+            let output = Command::new("sh")
+                .args(["-c", r#"exec "$@" -aq 2>&1"#, "sh"])
+                .arg(psql.get_program())
+                .args(psql.get_args())
+                .env("LC_ALL", "C.UTF-8")
+                .stdin(fs::File::open(frozen(release, &format!("{script}.sql"))).expect("a script"))
+                .output()
+                .expect("psql");
+            let expected = fs::read_to_string(frozen(release, &format!("{script}.out"))).expect("its output");
+            (expected, compare::mask_uuids(&String::from_utf8_lossy(&output.stdout)))
+        };
+        let (expected, actual) = run("tour");
+        assert_listed(release, "tour.txt", &changed_lines(&compare::diff(&expected, &actual)));
+
+        // Errors may be reworded, so only their SQLSTATEs count.
+        let states = |output: &str| -> Vec<String> {
+            output
+                .lines()
+                .filter_map(|l| l.strip_prefix("ERROR:  "))
+                .filter(|s| s.len() == 5)
+                .map(str::to_owned)
+                .collect()
+        };
+        let (expected, actual) = run("errors");
+        assert!(states(&expected).len() > 40);
+        assert_eq!(states(&actual), states(&expected), "{}", compare::diff(&expected, &actual));
+    }
+}

@@ -1,0 +1,54 @@
+//! The frozen database of each release arrives whole.
+
+use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, check, frozen, load_frozen_dump, releases, restored};
+use queen_tests::shared_cluster;
+
+fn update_check_restore_and_check(release: &str, database: &str) {
+    let cluster = shared_cluster();
+    cluster.psql(database, UPDATE);
+    assert_catalog_is_fresh(database);
+
+    let copy = cluster.empty_database();
+    cluster.pg_restore(&cluster.pg_dump(database, &[]), &copy, &[]);
+    let expect = frozen(release, "expect.json");
+    for database in [database, &copy] {
+        assert_eq!(
+            cluster.psql(database, "SELECT queen.compatibility()"),
+            if release == "0.0.1" { release } else { "" }
+        );
+        let update = "SELECT updated_from, version FROM queen.version_history WHERE updated_from IS NOT NULL";
+        assert_eq!(cluster.psql(database, update), format!("{release}|{CURRENT}"));
+        check("check", database, &["--expect", expect.to_str().expect("a path")]);
+    }
+}
+
+#[test]
+fn each_release_is_updated_dumped_and_restored_without_loss() {
+    for release in releases() {
+        update_check_restore_and_check(release, &restored(release));
+    }
+}
+
+#[test]
+fn a_database_of_the_first_release_is_recognised_although_it_says_0_1_0() {
+    let database = restored("0.0.1");
+    shared_cluster().psql(&database, "UPDATE pg_extension SET extversion = '0.1.0' WHERE extname = 'queen'");
+    update_check_restore_and_check("0.0.1", &database);
+}
+
+#[test]
+fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
+    let cluster = shared_cluster();
+    let state =
+        "SELECT p.partition_id, m.offset, m.message_id FROM queen.partitions p, queen.read(p.partition_id, 0, 1000) m
+                  WHERE p.queue <> 'up.secret' ORDER BY 1, 2;
+                 SELECT queue, consumer_group, partition, settled FROM queen.group_partitions ORDER BY 1, 2, 3";
+    for release in releases() {
+        let (plain, updated) = (cluster.empty_database(), restored(release));
+        load_frozen_dump(release, &plain);
+        cluster.psql(&updated, UPDATE);
+        let expected = cluster.psql(&updated, state);
+        assert!(expected.lines().count() > 100, "{expected}");
+        assert_eq!(cluster.psql(&plain, state), expected);
+    }
+}

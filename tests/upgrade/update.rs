@@ -1,0 +1,83 @@
+//! The update in databases that administrators have changed, or that are in use.
+
+use crate::{UPDATE, assert_catalog_is_fresh, database_of, error_of, stderr};
+use queen_tests::session::Session;
+use queen_tests::{SUPERUSER, shared_cluster};
+
+#[test]
+fn rights_that_administrators_have_changed_survive_the_update_and_a_dump() {
+    let cluster = shared_cluster();
+    let database = database_of(cluster, "0.0.1");
+    cluster.psql(
+        &database,
+        "CREATE ROLE lender; CREATE ROLE borrower; CREATE ROLE analyst; CREATE ROLE greedy;
+         GRANT USAGE ON SCHEMA queen TO lender;
+         GRANT EXECUTE ON FUNCTION queen.nack TO lender WITH GRANT OPTION;
+         SET ROLE lender; GRANT EXECUTE ON FUNCTION queen.nack TO borrower; RESET ROLE;
+         GRANT SELECT (queue) ON queen.queues TO analyst;
+         GRANT SELECT ON queen.dlq_event TO analyst;
+         REVOKE EXECUTE ON FUNCTION queen.push FROM queen_producer;
+         ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO greedy;
+         ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO greedy",
+    );
+    cluster.psql(&database, UPDATE);
+    assert_catalog_is_fresh(&database);
+    let copy = cluster.empty_database();
+    cluster.pg_restore(&cluster.pg_dump(&database, &[]), &copy, &[]);
+    let rights = "SELECT has_schema_privilege('lender', 'queen', 'USAGE'),
+                         has_function_privilege('lender', 'queen.nack'::regproc, 'EXECUTE WITH GRANT OPTION'),
+                         has_function_privilege('borrower', 'queen.nack'::regproc, 'EXECUTE'),
+                         has_column_privilege('analyst', 'queen.queues', 'queue', 'SELECT'),
+                         has_table_privilege('analyst', 'queen.dlq_event', 'SELECT'),
+                         has_function_privilege('queen_producer', 'queen.push'::regproc, 'EXECUTE'),
+                         has_table_privilege('greedy', 'queen.timer', 'SELECT'),
+                         has_function_privilege('greedy', 'queen.cancel'::regproc, 'EXECUTE')";
+    for database in [&database, &copy] {
+        assert_eq!(cluster.psql(database, rights), "t|t|t|t|t|f|f|f");
+    }
+}
+
+#[test]
+fn new_objects_get_the_owner_of_the_extension() {
+    let cluster = shared_cluster();
+    let database = database_of(cluster, "0.0.1");
+    cluster.psql(SUPERUSER, "CREATE ROLE successor SUPERUSER");
+    assert_eq!(cluster.psql(&database, &format!("SET ROLE successor; {UPDATE}; SELECT current_user")), "successor");
+    cluster.psql(SUPERUSER, "DROP ROLE successor");
+}
+
+#[test]
+fn added_columns_are_named() {
+    let cluster = shared_cluster();
+    let database = database_of(cluster, "0.0.1");
+    cluster.psql(&database, "ALTER TABLE queen.segment ADD note text");
+    let in_the_way = error_of(&database, &format!("ALTER TABLE queen.cursor ADD owner text; {UPDATE}"));
+    assert!(in_the_way.contains("queen.cursor has or had other columns than queen's: owner"), "{in_the_way}");
+
+    let output = cluster.try_psql(&database, UPDATE);
+    assert!(output.status.success() && stderr(&output).contains("queen.segment.note"), "{}", stderr(&output));
+    cluster.psql(&database, "SELECT queen.push('q', '1')");
+    assert_eq!(cluster.psql(&database, "SELECT payload FROM queen.pop('q', 'g', subscription_mode => 'all')"), "1");
+}
+
+#[test]
+fn a_catalog_of_no_release_is_refused() {
+    let database = database_of(shared_cluster(), "0.1.0");
+    for change in ["ALTER FUNCTION queen.flush RENAME TO other", "ALTER TABLE queen.timer RENAME last_error TO other"] {
+        assert!(error_of(&database, &format!("{change}; {UPDATE}")).contains("not those of a release"));
+    }
+}
+
+#[tokio::test]
+async fn the_update_does_not_deadlock_with_a_reader() {
+    let cluster = shared_cluster();
+    let database = database_of(cluster, "0.0.1");
+    let (admin, reader) = (Session::open(cluster, &database).await, Session::open(cluster, &database).await);
+    let observer = Session::open(cluster, &database).await;
+    reader.run("BEGIN; SELECT FROM queen.dlq_event").await;
+    let update = admin.start(UPDATE);
+    assert!(update.waits_for_lock(&observer).await);
+    reader.run("SELECT FROM queen.cursor, queen.segment; COMMIT").await;
+    update.result().await;
+    assert_catalog_is_fresh(&database);
+}
