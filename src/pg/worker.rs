@@ -26,9 +26,11 @@ pub fn reload_settings() {
 }
 
 /// Ends this background worker with exit status 1, so that PostgreSQL starts it again.
+#[allow(unreachable_code, reason = "only the bindings for PostgreSQL 15 to 17 declare that `proc_exit` never returns")]
 pub fn exit_for_restart() -> ! {
     // SAFETY: `proc_exit` is PostgreSQL's function for ending a process.
-    unsafe { pg_sys::proc_exit(1) }
+    unsafe { pg_sys::proc_exit(1) };
+    unreachable!("proc_exit has returned")
 }
 
 /// Maximum length of the string argument (`bgw_extra`) of a background worker, in bytes.
