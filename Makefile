@@ -2,8 +2,7 @@
 
 # Selects the PostgreSQL.
 PG_CONFIG ?= /usr/lib/postgresql/15/bin/pg_config
-# The build profile of the extension in the tests. The performance tests need `release`.
-QUEEN_TEST_PROFILE ?= release
+BIOME_VERSION = 2.6.11
 
 export PG_CONFIG
 export PGRX_PG_CONFIG_PATH := $(PG_CONFIG)
@@ -13,26 +12,29 @@ PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help console console-packages python-packages pictures demo test test-assert test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
+.PHONY: help console console-packages python-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
+.PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
+.PHONY: assert-prerequisites lint-prerequisites
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "PG_CONFIG selects the PostgreSQL (now: $(PG_CONFIG))."
 
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
 	demo/run.sh
 
-test: test-prerequisites ## run all tests, see tests/README.md
-	$(CARGO) xtask install $(PG_CONFIG) $(QUEEN_TEST_PROFILE)
-	$(CARGO) build -p queen-sidecar
-	cd sidecar/console && npm test
-	$(CARGO) test --no-fail-fast --workspace --exclude queen --exclude queen-tests --exclude queen-benches \
-		--features queen-jobs/opentelemetry
-	$(CARGO) test -p queen-tests --test performance -- --test-threads=1
-	$(CARGO) test --no-fail-fast -p queen-tests --lib --test sql --test semantics --test dead_letters --test docs --test races --test model --test durability --test failover --test security --test jobs --test shards --test http
+test: test-prerequisites ## run all tests but the long and random ones, see tests/README.md
+	scripts/test.sh
 
-test-assert: prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
+test-long: test-prerequisites assert-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
+	@scripts/prerequisites.sh patroni
+	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh
+
+test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
 	scripts/test-assert.sh
+
+test-versions: prerequisites python-packages ## run tests on PostgreSQL 16, 17 and 18, and pg_upgrade; needs micromamba
+	scripts/test-versions.sh
 
 test-sdk: install ## run the tests of the published SDKs against the sidecar; needs network
 	@scripts/prerequisites.sh python
@@ -53,22 +55,29 @@ bench: install ## run the benchmarks of the codec, and compare queen with other 
 	$(CARGO) bench -p queen-benches
 	benches/sidebyside/run.sh
 
-lint: prerequisites ## check formatting, clippy, the install script, layers, scripts, dependencies and the built console
+lint: lint-quick lint-rust ## check formatting, scripts, dependencies, the built console, clippy, the install script and layers
+lint-quick: lint-format lint-scripts lint-dependencies lint-console
+lint-rust: lint-schema lint-layers lint-clippy
+
+lint-format:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets $(PG_FEATURES) --locked -- -D warnings
+lint-scripts:
+	scripts/lint-scripts.sh
+lint-dependencies:
+	scripts/check-dependencies.sh
+lint-console:
+	scripts/check-console.sh
+lint-schema:
 	$(CARGO) xtask schema --check
+lint-layers:
 	$(CARGO) xtask layers
-	@for script in .ci/run scripts/*.sh demo/*.sh tests/*/*.sh; do bash -n $$script || exit 1; done
-	@scripts/check-dependencies.sh
-	@scripts/check-console.sh
-	@$(MAKE) --silent python-packages
-	cd clients/python && for check in 'ruff check -q' 'ruff format -q --check' mypy; do ../../target/python/bin/$$check || exit 1; done
+lint-clippy: prerequisites
+	$(CARGO) clippy --workspace --all-targets $(PG_FEATURES) --locked --keep-going -- -D warnings
 
 fmt: ## format the code in Rust and Python, and write the install script to sql/full/
 	$(CARGO) fmt --all
 	$(CARGO) xtask schema --write
-	@$(MAKE) --silent python-packages
-	cd clients/python && ../../target/python/bin/ruff format -q
+	scripts/lint-scripts.sh --format
 
 console: console-packages ## build the web console's files, which are committed; needs Node.js 18 and npm
 	cd sidecar/console && npm run build
@@ -101,5 +110,16 @@ prerequisites:
 	@scripts/prerequisites.sh
 
 test-prerequisites:
-	@scripts/prerequisites.sh python chromium node pgbouncer patroni plproxy
+	@scripts/prerequisites.sh python chromium node pgbouncer plproxy
 	@$(MAKE) --silent console-packages python-packages
+
+assert-prerequisites:
+	@scripts/prerequisites.sh python bzip2
+
+lint-prerequisites:
+	@scripts/prerequisites.sh python node shellcheck
+	@$(MAKE) --silent python-packages target/biome/$(BIOME_VERSION)
+
+target/biome/$(BIOME_VERSION):
+	npm install --prefix target/biome --silent --ignore-scripts --no-audit --no-fund @biomejs/biome@$(BIOME_VERSION)
+	touch $@

@@ -1,12 +1,12 @@
 #!/bin/bash
 # Fails if the committed files in sidecar/console/dist are not those that the source of the web console builds.
-# Without Node.js and npm, prints SKIPPED and succeeds.
+# Without Node.js and npm, prints SKIPPED and succeeds, except in CI.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/missing.sh
 
 if ! command -v node >/dev/null || ! command -v npm >/dev/null; then
-    echo "SKIPPED: without Node.js and npm, nothing checks that sidecar/console/dist belongs to its source" >&2
-    exit 0
+    skip_check "without Node.js and npm, nothing checks that sidecar/console/dist belongs to its source"
 fi
 make --silent console-packages
 built=node_modules/.cache/dist

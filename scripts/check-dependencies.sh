@@ -1,14 +1,18 @@
 #!/bin/bash
-# Checks licences, versions, origins and known vulnerabilities of all dependencies by the rules of deny.toml. Only says so
-# if cargo-deny is not installed. Leaves out the vulnerabilities if their database cannot be downloaded.
+# Checks licences, versions, origins and known vulnerabilities of all dependencies by the rules of deny.toml. Without
+# cargo-deny, prints SKIPPED and succeeds, except in CI. Leaves out the vulnerabilities if their database cannot be
+# downloaded, and in CI, whose result must depend only on the commit.
 set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/missing.sh
 
 if ! command -v cargo-deny >/dev/null; then
-    echo "dependencies not checked: cargo-deny is missing (cargo install --locked cargo-deny)" >&2
-    exit
+    skip_check "without cargo-deny (cargo install --locked cargo-deny), nothing checks the dependencies"
 fi
 checks=(licenses bans sources)
-if timeout 60 cargo deny fetch db 2>/dev/null; then
+if [ "${CI:-}" = true ]; then
+    echo "known vulnerabilities are not checked in CI" >&2
+elif timeout 60 cargo deny fetch db 2>/dev/null; then
     checks+=(advisories)
 else
     echo "cannot download the list of known vulnerabilities: checking the rest" >&2

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL. Prints nothing if everything exists.
-#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [plproxy]
+#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -28,6 +28,9 @@ case " $* " in
 esac
 case " $* " in
 *" bzip2 "*) command -v bzip2 >/dev/null || packages+=(bzip2) ;;
+esac
+case " $* " in
+*" shellcheck "*) command -v shellcheck >/dev/null || packages+=(shellcheck) ;;
 esac
 # Without apt-get, continue. The tests that need the browser or PgBouncer fail with a message.
 case " $* " in
@@ -71,7 +74,7 @@ if ! has_postgres; then
     major=${major%%/*}
     packages+=("postgresql-$major" "postgresql-server-dev-$major")
 fi
-# pg_repack is optional. Without it, the tests of an administrator's commands leave it out.
+# Outside of CI, pg_repack is optional: the tests leave it out if it is missing.
 if [ "${1:-}" = python ] && [ "$pg_config" = /usr/lib/postgresql/15/bin/pg_config ] &&
     [ ! -e /usr/lib/postgresql/15/bin/pg_repack ] && grep -qs '^VERSION_CODENAME=bookworm' /etc/os-release; then
     packages+=(postgresql-15-repack)

@@ -4,17 +4,17 @@
 #   test-assert.sh [LAYER...]
 #   test-assert.sh --build-only
 # PostgreSQL is built once from Debian's source package, into target/postgresql-MAJOR-assert/.
-# PG_CONFIG            selects the major version
-# QUEEN_TEST_PROFILE   build profile of the extension (default: release)
+# test-layers.sh lists the variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/missing.sh
+source scripts/test-layers.sh
 
-pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
 major=$("$pg_config" --version | sed 's/[^0-9]*\([0-9]*\).*/\1/')
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 built=$target/postgresql-$major-assert
 layers=("$@")
-if [ ${#layers[@]} = 0 ]; then layers=(sql semantics races model durability); fi
+if [ ${#layers[@]} = 0 ]; then layers=("${assertion_layers[@]}"); fi
 
 say() { echo "test-assert: $*" >&2; }
 
@@ -48,12 +48,16 @@ build() {
         ./configure -q --prefix=/postgresql --enable-cassert --without-readline --without-zlib CFLAGS=-O1 &&
         make -s -C src/backend generated-headers || return
     for part in src/{backend,backend/snowball,backend/utils/mb/conversion_procs,timezone,interfaces/libpq,pl/plpgsql/src} \
-        src/backend/replication/libpqwalreceiver \
+        src/backend/replication/{libpqwalreceiver,pgoutput} \
         src/bin/{initdb,pg_basebackup,pg_config,pg_ctl,pg_dump,psql} contrib/{amcheck,pageinspect,test_decoding}; do
         make -s -j"$(nproc)" -C "$part" install DESTDIR="$1" rpath="-Wl,-rpath,'\$\$ORIGIN/../lib'" || return
     done
 }
 
+# Wait for a build that another process has begun.
+mkdir -p "$target"
+exec 8>"$built.lock"
+flock 8
 if [ ! -e "$built" ]; then
     scripts/prerequisites.sh bzip2
     work=$built.new
@@ -61,8 +65,7 @@ if [ ! -e "$built" ]; then
     mkdir -p "$work"
     if ! download "$work" >"$work/log" 2>&1; then
         cat "$work/log" >&2
-        say "SKIPPED: cannot download the source package of PostgreSQL $major (see above), so no assertion was checked."
-        exit 0
+        skip_check "cannot download the source package of PostgreSQL $major (see above), so no assertion was checked"
     fi
     say "building $(basename "$work"/*.orig.tar.bz2 .orig.tar.bz2) with assertions"
     (build "$work") >>"$work/log" 2>&1 || {
@@ -73,6 +76,7 @@ if [ ! -e "$built" ]; then
     mv "$work/postgresql" "$built"
     rm -rf "$work"
 fi
+exec 8>&-
 if [ "${1:-}" = --build-only ]; then exit; fi
 
 # Run a copy outside of the checkout, because PostgreSQL's user may not be allowed to read the checkout.
@@ -81,8 +85,15 @@ trap 'rm -rf "$copy"' EXIT
 chmod 755 "$copy"
 cp -a "$built" "$copy/postgresql"
 server=$copy/postgresql/bin/pg_config
-DESTDIR=$copy/extension cargo xtask install "$pg_config" "${QUEEN_TEST_PROFILE:-release}"
-cp "$copy/extension$("$pg_config" --pkglibdir)"/* "$("$server" --pkglibdir)"
-cp "$copy/extension$("$pg_config" --sharedir)"/extension/* "$("$server" --sharedir)/extension"
+if [ -e "$("$pg_config" --bindir)/pg_repack" ]; then
+    cp "$("$pg_config" --bindir)/pg_repack" "$("$server" --bindir)"
+    cp "$("$pg_config" --pkglibdir)/pg_repack.so" "$("$server" --pkglibdir)"
+    cp "$("$pg_config" --sharedir)"/extension/pg_repack* "$("$server" --sharedir)/extension"
+fi
 
-PGRX_PG_CONFIG_PATH=$server cargo test --no-fail-fast -p queen-tests "${layers[@]/#/--test=}"
+source scripts/steps.sh
+required_step "with assertions: install the extension" install_into "$server" "$pg_config"
+for layer in "${layers[@]}"; do
+    step "with assertions: layer $layer" run_layer "$server" "$layer"
+done
+finish_steps

@@ -93,6 +93,13 @@ pub fn shared_cluster() -> &'static Cluster {
     })
 }
 
+/// Reports that a check is left out for lack of a program. Panics in CI, where nobody would read the report.
+pub fn report_missing_program(message: &str) {
+    assert!(std::env::var_os("CI").is_none_or(|ci| ci != "true"), "CI must run every check. {message}");
+    // Write to stderr directly, because the test harness hides the output of `eprintln!`.
+    _ = writeln!(std::io::stderr(), "NOT RUN: {message}");
+}
+
 impl Cluster {
     /// Starts a cluster with `fsync` off, which would lose data only if the machine crashed.
     pub fn start() -> Self {

@@ -1,10 +1,10 @@
 //! Runs an administrator's commands in random order while messages flow. No message may be lost or settled twice.
 //!
 //! `QUEEN_ADMINISTRATION_SECONDS` sets the duration (40 by default). `QUEEN_ADMINISTRATION_SEED` repeats an order of
-//! commands.
+//! commands. `make test-long` runs that test.
 
-use queen_tests::Cluster;
 use queen_tests::session::{Session, describe, sqlstate};
+use queen_tests::{Cluster, report_missing_program};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -17,6 +17,7 @@ const CONSUMERS: usize = 3;
 const LEASE_SECONDS: u32 = 3;
 /// How long the consumers may take to settle the remaining messages after the last command.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+const NO_REPACK: &str = "This PostgreSQL has no pg_repack.";
 
 /// Tables that pushes, pops and acks write to, each with one of its indexes and a column of that index.
 const TABLES: [(&str, &str, &str); 8] = [
@@ -261,6 +262,8 @@ async fn no_message_is_lost_or_settled_twice_while_the_database_is_administered(
     admin.run("SELECT pg_create_logical_replication_slot('audit', 'test_decoding')").await;
     if cluster.has_program("pg_repack") {
         admin.run("CREATE EXTENSION pg_repack").await;
+    } else {
+        report_missing_program(NO_REPACK);
     }
     let traffic = Arc::new(Traffic {
         cluster,
@@ -307,4 +310,31 @@ async fn no_message_is_lost_or_settled_twice_while_the_database_is_administered(
     assert_eq!((lost, settled_twice), (0, 0));
     assert_eq!(session.number(unsettled).await, 0, "the consumers did not settle all messages");
     assert_eq!(session.stored_ids("orders").await.values().map(Vec::len).sum::<usize>(), pushed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pg_repack_keeps_messages_and_positions() {
+    // pg_repack waits for the transactions of other sessions, so it gets a cluster of its own.
+    let cluster = Cluster::start();
+    if !cluster.has_program("pg_repack") {
+        return report_missing_program(NO_REPACK);
+    }
+    let database = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &database).await;
+    session.run("CREATE EXTENSION pg_repack; CREATE EXTENSION amcheck").await;
+    session.run("SELECT queen.push('orders', to_jsonb(n), 'p', n::text) FROM generate_series(1, 4) n").await;
+    let pop = "SELECT string_agg(transaction_id, ' ') \
+               FROM queen.pop('orders', 'g', 2, auto_ack => true, subscription_mode => 'all')";
+    assert_eq!(session.one(pop).await, "1 2");
+
+    let file = "SELECT pg_relation_filenode('queen.segment')::text";
+    let file_before = session.one(file).await;
+    let output = cluster.pg_repack(&database, &["--schema=queen"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_ne!(session.one(file).await, file_before, "pg_repack has rewritten the table");
+
+    session.run("SELECT queen.push('orders', '5', 'p', '5')").await;
+    assert_eq!(session.one(pop).await, "3 4");
+    assert_eq!(session.one(pop).await, "5");
+    session.check_storage().await;
 }

@@ -3,7 +3,6 @@
 
 use queen_tests::session::{Session, WAIT_TIMEOUT};
 use queen_tests::shared_cluster;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -275,9 +274,7 @@ fn python(program: &str, db: &str) -> Option<Command> {
     // Tests run at the same time, and only one of them may create the virtual environment.
     static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
     let Some(python) = PYTHON.get_or_init(python_with_psycopg) else {
-        // Write to stderr directly, because the test harness hides the output of `eprintln!`.
-        _ = std::io::stderr()
-            .write_all(b"NOT RUN: the consumers in Python. psycopg cannot be installed without network.\n");
+        queen_tests::report_missing_program("The consumers in Python need psycopg, which cannot be installed.");
         return None;
     };
     let cluster = shared_cluster();

@@ -1,16 +1,13 @@
 //! Runs the commands of docs/high-availability.md with Patroni and etcd.
 
-use queen_tests::sidecar;
-use std::io::Write;
+use queen_tests::{report_missing_program, sidecar};
 use std::process::Command;
 
 #[test]
 fn documented_setup_continues_if_a_machine_dies() {
     let needs = "command -v patroni etcd curl && unshare --net --mount --pid --fork true";
     if !Command::new("sh").args(["-c", needs]).output().expect("sh").status.success() {
-        // Write to stderr directly, because the test harness hides the output of `eprintln!`.
-        _ = std::io::stderr()
-            .write_all(b"NOT RUN: Patroni. The test needs root, and the packages patroni and etcd-server.\n");
+        report_missing_program("Patroni needs root, and the packages patroni and etcd-server.");
         return;
     }
     let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/failover/patroni.sh"))

@@ -1,0 +1,62 @@
+# shellcheck shell=bash disable=SC2034 # the scripts that source this file use its variables
+# How the tests are built and run, for test.sh, test-assert.sh and test-versions.sh. Source it in the workspace's folder.
+# PG_CONFIG            selects the PostgreSQL
+# QUEEN_TEST_PROFILE   build profile of the extension (default: quick)
+# QUEEN_LONG=1         includes the long and random tests
+
+pg_config=${PG_CONFIG:-/usr/lib/postgresql/15/bin/pg_config}
+profile=${QUEEN_TEST_PROFILE:-quick}
+cargo=${CARGO:-cargo}
+
+# The layers that exercise the extension's use of PostgreSQL's C functions.
+assertion_layers=(sql semantics races model durability)
+
+# Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
+packages=(--workspace --exclude queen --exclude queen-benches --features queen-jobs/opentelemetry)
+
+build_tests() { "$cargo" build "${packages[@]}" --all-targets --keep-going; }
+
+# test_targets layers|others
+# Prints the test programs of tests/Cargo.toml, or those of the other packages.
+test_targets() {
+    "$cargo" metadata --no-deps --format-version 1 | python3 -c '
+import json, sys
+for package in json.load(sys.stdin)["packages"]:
+    if (package["name"] == "queen-tests") == (sys.argv[1] == "layers"):
+        for target in package["targets"]:
+            if target["kind"] == ["test"]:
+                print(target["name"])
+' "$1"
+}
+
+# run_layer SERVER_PG_CONFIG LAYER
+# QUEEN_TEST_FILTER selects tests by a part of their name.
+run_layer() {
+    local options=() environment=("PGRX_PG_CONFIG_PATH=$1")
+    case $2 in
+    performance) options+=(--test-threads=1) ;;
+    # Most of these tests wait for a process or a timeout.
+    durability | failover | http) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
+    esac
+    if [ "${QUEEN_LONG:-}" != 1 ]; then
+        case $2 in
+        durability) options+=(--skip no_message_is_lost_or_settled_twice_while_the_database_is_administered) ;;
+        failover) options+=(--skip patroni::) ;;
+        model) environment+=("QUEEN_MODEL_SEEDS=${QUEEN_MODEL_SEEDS:-40}") ;;
+        esac
+    fi
+    env "${environment[@]}" "$cargo" test "${packages[@]}" --test "$2" -- "${options[@]}" ${QUEEN_TEST_FILTER:+"$QUEEN_TEST_FILTER"}
+}
+
+# install_into SERVER_PG_CONFIG BUILD_PG_CONFIG
+# Builds the extension for one PostgreSQL, and installs it into another of the same major version. Cargo builds pgrx
+# again whenever the path of pg_config changes, so the build cannot use a server in a temporary folder.
+install_into() {
+    local files status=0
+    files=$(mktemp -d)
+    DESTDIR=$files "$cargo" xtask install "$2" "$profile" &&
+        cp "$files$("$2" --pkglibdir)"/* "$("$1" --pkglibdir)" &&
+        cp "$files$("$2" --sharedir)"/extension/* "$("$1" --sharedir)/extension" || status=$?
+    rm -rf "$files"
+    return $status
+}
