@@ -44,4 +44,21 @@ SQL
     mv "$new/PG_VERSION" "$PGDATA/"
     rmdir "$new"
 fi
+
+# Update the databases of a volume that another version has used, before any client can connect. A standby gets the
+# update from its primary.
+version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" "$(pg_config --sharedir)/extension/queen.control")
+if [ "$(cat "$PGDATA/queen-version" 2>/dev/null)" != "$version" ] && [ ! -e "$PGDATA/standby.signal" ] &&
+    [ ! -e "$PGDATA/recovery.signal" ]; then
+    # Without a network, no standby can confirm a commit.
+    postgres -D "$PGDATA" "$@" -c listen_addresses= -c unix_socket_directories=/tmp -c port=5432 -c synchronous_commit=local &
+    server=$!
+    until pg_isready -q -h /tmp -p 5432; do
+        kill -0 "$server"
+        sleep 0.2
+    done
+    if queen-update-databases -h /tmp -p 5432 -U postgres; then echo "$version" >"$PGDATA/queen-version"; fi
+    kill -INT "$server"
+    wait "$server"
+fi
 exec postgres -D "$PGDATA" "$@"

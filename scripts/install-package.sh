@@ -25,4 +25,5 @@ install -m 644 "$here"/extension/* "$extension/"
 
 echo "installed in $lib and $extension"
 echo "next: set shared_preload_libraries = 'queen', restart PostgreSQL, run CREATE EXTENSION queen"
+echo "to upgrade instead: restart PostgreSQL, then run $here/bin/queen-update-databases"
 echo "the sidecar, queen's HTTP server, is $here/bin/queen; queen.service beside it is an example of a systemd unit"

@@ -26,7 +26,17 @@ for n in 0 1 2; do
     fi
     if is_up "${servers[n]}"; then stop_cluster "${servers[n]}"; fi
     start_cluster "${servers[n]}" "port=$((port + n))" listen_addresses=127.0.0.1
-    "$bin/createdb" -h "${servers[n]}" -p $((port + n)) -U postgres queen 2>/dev/null || true
+    connection=(-h "${servers[n]}" -p $((port + n)) -U postgres)
+    # A router cannot be updated, so an outdated one makes room for a new one.
+    outdated=$("$bin/psql" -XqAt "${connection[@]}" -d queen 2>/dev/null -c "SELECT installed_version
+        FROM pg_available_extensions WHERE name = 'queen' AND installed_version <> default_version" || true)
+    if [ "$n" != 0 ]; then
+        PSQL=$bin/psql "$root/scripts/update-databases.sh" "${connection[@]}"
+    elif [ -n "$outdated" ]; then
+        echo "the router of queen $outdated is now the database \"queen $outdated\""
+        "$bin/psql" -Xq "${connection[@]}" -d postgres -c "ALTER DATABASE queen RENAME TO \"queen $outdated\""
+    fi
+    "$bin/createdb" "${connection[@]}" queen 2>/dev/null || true
     echo "SET client_min_messages = warning; CREATE EXTENSION IF NOT EXISTS queen_shards CASCADE" | sql "$n"
 done
 for n in 1 2; do echo "SELECT queen_shards.set_shard($((n - 1)), 2); ALTER ROLE queen_router LOGIN" | sql "$n"; done

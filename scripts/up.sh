@@ -1,6 +1,6 @@
 #!/bin/bash
 # Builds and installs the extension, and starts a PostgreSQL cluster with it and the sidecar in the background. If they are
-# running, restarts them only if their port or program has changed.
+# running, restarts them only if their port or program has changed. Updates databases with an older extension.
 # QUEEN_PGPORT      PostgreSQL's port on 127.0.0.1 (default: 6542)
 # QUEEN_HTTP_PORT   the sidecar's port on 127.0.0.1 (default: 6632)
 # QUEEN_DATA        folder of the cluster (default: below /var/tmp)
@@ -51,6 +51,7 @@ if [ -z "$("${psql[@]}" -d postgres -c "SELECT 1 FROM pg_database WHERE datname 
     "${psql[@]}" -d postgres -c "CREATE DATABASE queen"
 fi
 "${psql[@]}" -d queen -c "SET client_min_messages = warning; CREATE EXTENSION IF NOT EXISTS queen"
+PSQL=$bin/psql "$root/scripts/update-databases.sh" -h "$folder" -p "$port" -U postgres
 
 wanted="$http_port $port $http_build"
 if [ -n "$(sidecar_pid "$folder")" ] && [ "$(server cat "$folder/started-http" 2>/dev/null)" != "$wanted" ]; then

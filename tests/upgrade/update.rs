@@ -1,8 +1,9 @@
 //! The update in databases that administrators have changed, or that are in use.
 
-use crate::{UPDATE, assert_catalog_is_fresh, database_of, error_of, stderr};
+use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, database_of, error_of, stderr};
 use queen_tests::session::Session;
-use queen_tests::{SUPERUSER, shared_cluster};
+use queen_tests::{Cluster, SUPERUSER, shared_cluster};
+use std::process::Command;
 
 #[test]
 fn rights_that_administrators_have_changed_survive_the_update_and_a_dump() {
@@ -80,4 +81,25 @@ async fn the_update_does_not_deadlock_with_a_reader() {
     reader.run("SELECT FROM queen.cursor, queen.segment; COMMIT").await;
     update.result().await;
     assert_catalog_is_fresh(&database);
+}
+
+#[test]
+fn the_program_of_the_packages_updates_all_databases_and_goes_on_after_a_failure() {
+    let cluster = Cluster::start();
+    let (broken, odd) = (database_of(&cluster, "0.1.0"), database_of(&cluster, "0.0.1"));
+    cluster.psql(&broken, "ALTER FUNCTION queen.flush RENAME TO other");
+    cluster.psql("template1", "CREATE EXTENSION queen VERSION '0.1.0'");
+    cluster.psql(SUPERUSER, &format!("ALTER DATABASE {odd} RENAME TO \"host=it's é\""));
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/update-databases.sh"))
+        .env("PSQL", cluster.psql_command(SUPERUSER).get_program())
+        .env("PGCLIENTENCODING", "UTF8")
+        .args(["-U", SUPERUSER, "-p", cluster.port(), "-h"])
+        .arg(cluster.socket_dir())
+        .output()
+        .expect("the script");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(stderr(&output).contains("not those of a release"), "{}", stderr(&output));
+    cluster.psql(SUPERUSER, &format!("ALTER DATABASE \"host=it's é\" RENAME TO {odd}"));
+    let version = |database| cluster.psql(database, "SELECT extversion FROM pg_extension WHERE extname = 'queen'");
+    assert_eq!([&*broken, &odd, "template1"].map(version), ["0.1.0", CURRENT, CURRENT]);
 }

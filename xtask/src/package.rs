@@ -52,6 +52,10 @@ pub fn run(root: &Path, postgres: &Postgres) -> Result<()> {
     Ok(())
 }
 
+/// The program that runs `ALTER EXTENSION queen UPDATE` in every database.
+const UPDATE_DATABASES: (&str, &[u8]) =
+    ("bin/queen-update-databases", include_bytes!("../../scripts/update-databases.sh"));
+
 /// Examples for monitoring.
 const MONITORING: [(&str, &[u8]); 2] = [
     ("alerts.yml", include_bytes!("../../monitoring/alerts.yml")),
@@ -78,6 +82,7 @@ fn archive(
         put(&top.join(file), bytes)?;
     }
     put_program(&top.join("bin").join(NAME), &parts.sidecar)?;
+    put_program(&top.join(UPDATE_DATABASES.0), UPDATE_DATABASES.1)?;
     put(&top.join("bin/queen.service"), &parts.unit)?;
     put(&top.join("bin/queen.env"), &parts.settings)?;
     for (file, bytes) in MONITORING {
@@ -108,6 +113,17 @@ fn debian_extension(parts: &Parts, postgres: &Postgres, stage: &Path, out: &Path
         put(&inside(&postgres.extensiondir).join(file), bytes)?;
     }
     let major = &postgres.major;
+    put_program(&top.join("usr/lib/postgresql").join(major).join(UPDATE_DATABASES.0), UPDATE_DATABASES.1)?;
+    let postinst = format!(
+        "#!/bin/sh
+if [ \"$1\" = configure ] && [ -n \"$2\" ] && [ \"$2\" != {VERSION} ]; then
+    echo 'To finish the upgrade of queen, restart PostgreSQL, and run as user postgres:'
+    echo '    /usr/lib/postgresql/{major}/{}'
+fi
+",
+        UPDATE_DATABASES.0
+    );
+    put_program(&top.join("DEBIAN/postinst"), postinst.as_bytes())?;
     let depends = format!("postgresql-{major}, ");
     let description = format!(
         "partitioned, replayable message broker inside PostgreSQL {major}

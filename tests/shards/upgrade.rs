@@ -1,0 +1,61 @@
+//! The upgrade of shards and routers, as `docs/upgrade.md` describes it.
+
+use crate::{DATABASE, Setup, queue_of, set_router};
+use queen_tests::{Cluster, SUPERUSER};
+
+const UPDATE: &str = "ALTER EXTENSION queen UPDATE; ALTER EXTENSION queen_shards UPDATE";
+const DEFINITIONS: &str = "SELECT md5(string_agg(pg_get_functiondef(oid), '' ORDER BY oid::regprocedure::text)),
+                                  md5(pg_get_viewdef('queen_shards.rule'))
+                             FROM pg_proc WHERE pronamespace = 'queen_shards'::regnamespace AND prokind <> 'a'";
+
+fn released_server() -> Cluster {
+    let cluster = Cluster::start();
+    cluster.psql(SUPERUSER, &format!("CREATE DATABASE {DATABASE}"));
+    cluster.psql(DATABASE, "CREATE EXTENSION queen VERSION '0.1.0'; CREATE EXTENSION queen_shards VERSION '0.1.0'");
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_keep_their_placements_and_a_router_is_replaced() {
+    let (shards, old_router) = (vec![released_server(), released_server()], released_server());
+    for (n, shard) in shards.iter().enumerate() {
+        shard.psql(DATABASE, &format!("SELECT queen_shards.set_shard({n}, 2); ALTER ROLE queen_router LOGIN"));
+    }
+    // A queue that does not exist yet, placed where its name would not put it.
+    let tenant = "'00000000-0000-0000-0000-000000000001'";
+    let elsewhere = shards[0].psql(DATABASE, &format!("SELECT 1 - queen_shards.of_queue({tenant}, 'placed')"));
+    for shard in &shards {
+        shard.psql(DATABASE, &format!("INSERT INTO queen_shards.placement VALUES ({tenant}, 'placed', {elsewhere})"));
+    }
+    old_router.psql(DATABASE, &set_router(&shards.iter().collect::<Vec<_>>()));
+
+    let refusal = old_router.try_psql(DATABASE, UPDATE);
+    assert!(String::from_utf8_lossy(&refusal.stderr).contains("this database is a router"), "{refusal:?}");
+    let fresh = shards[0].empty_database();
+    shards[0].psql(&fresh, "CREATE EXTENSION queen_shards CASCADE");
+    for shard in &shards {
+        shard.psql(DATABASE, UPDATE);
+        assert_eq!(shard.psql(DATABASE, DEFINITIONS), shards[0].psql(&fresh, DEFINITIONS));
+    }
+
+    let setup = Setup::of(shards);
+    let router = setup.session().await;
+    assert_eq!(router.one("SELECT queen_shards.of_queue('placed')").await, elsewhere);
+    let queues = ["placed".to_owned(), queue_of(&router, 0, "a").await, queue_of(&router, 1, "b").await];
+    for queue in &queues {
+        router.run(&format!("SELECT queen.push('{queue}', '1')")).await;
+    }
+
+    // Creating queen_shards anew keeps the placement of the queues that exist.
+    for shard in &setup.shards {
+        shard.psql(DATABASE, "DROP EXTENSION queen_shards CASCADE");
+    }
+    let setup = Setup::of(setup.shards);
+    let router = setup.session().await;
+    for queue in &queues {
+        assert_eq!(
+            router.one(&format!("SELECT payload FROM queen.pop('{queue}', 'g', subscription_mode => 'all')")).await,
+            "1"
+        );
+    }
+}
