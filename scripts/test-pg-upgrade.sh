@@ -41,7 +41,7 @@ END
 }
 
 data_set() {
-    "$root/target/python/bin/python" "$root/tests/upgrade/check.py" "$1" \
+    "$root/target/python/bin/python" -B "$root/tests/upgrade/check.py" "$1" \
         --dsn "host=$folder port=6432 user=postgres dbname=shop" --expect "$folder/expect.json"
 }
 
