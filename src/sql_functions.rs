@@ -138,6 +138,7 @@ sql_functions! {
     queen_group_lag => Reads api::depth::group_lag;
     queen_rate => Reads api::rate::rate;
     queen_partition_list => Reads api::partition_list::partition_list;
+    queen_added_columns => Reads api::verify::added_columns;
     queen_verify => Reads api::verify::verify;
     queen_seek => Writes api::group::seek;
     queen_seek_preview => Reads api::group::seek_preview;

@@ -17,6 +17,7 @@
 --                         message
 --           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
 --           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--           added_column  a column that an administrator has added to a table of queen; text has the remedy
 --         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
 --         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
 --         not processed. group is null for a queue with messages that no group reads.
@@ -96,7 +97,9 @@ BEGIN
                    JOIN queen.dead_letter_record r ON r.id = f.newest_id
                   WHERE q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt')
                     AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
-                  GROUP BY f.queue) u))
+                  GROUP BY f.queue) u)
+         UNION ALL
+        (SELECT 8, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
     SELECT json_build_object(
                'at', now,
                'totals', (SELECT json_build_object(

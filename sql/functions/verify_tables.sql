@@ -26,6 +26,8 @@ DECLARE
   in_table bigint;
   in_index bigint;
 BEGIN
+  RETURN QUERY SELECT NULL::uuid, NULL::bigint, a.problem FROM queen.added_columns() a;
+
   FOR i IN
     SELECT c.relname AS name, t.relname AS of_table, coalesce(pg_get_expr(x.indpred, x.indrelid), 'true') AS condition,
            (SELECT string_agg(pg_get_indexdef(x.indexrelid, n, false), ', ' ORDER BY n)

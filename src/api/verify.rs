@@ -5,10 +5,11 @@ use crate::broker::verify;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
+use crate::pg::function_arguments::{NoArguments, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::added_columns::{self, AddedColumn};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Segment;
@@ -24,6 +25,18 @@ pub fn verify(call: &Call, args: VerifyArguments<'_>) -> Result<Datum> {
     verify::verify(&Tables::default(), settings::tenant()?, args.queue, |problem| {
         rows.put(&[Value::opt_uuid(problem.partition_id), Value::opt_int8(problem.base), Value::Text(&problem.text)]);
     })?;
+    rows.done()
+}
+
+pub fn added_columns(call: &Call, _: NoArguments) -> Result<Datum> {
+    let mut rows = call.rows();
+    for AddedColumn { table, column } in added_columns::all() {
+        let problem = format!(
+            "table {table} has the added column {column}, so a restored dump would lack its rows, and the column can \
+             block an update of queen: ALTER TABLE {table} DROP COLUMN {column}"
+        );
+        rows.put(&[Value::Text(&table), Value::Text(&problem)]);
+    }
     rows.done()
 }
 

@@ -1,5 +1,6 @@
 //! Reads, writes and locks the rows of the broker's tables. Each table has its own file in this folder.
 
+pub mod added_columns;
 pub mod cursor;
 pub mod dead_letter;
 pub mod dead_letter_filter;

@@ -304,6 +304,10 @@ async fn no_message_is_lost_or_settled_twice_while_the_database_is_administered(
     };
     let errors = traffic.errors.load(Relaxed);
     eprintln!("messages: {pushed} pushed, {lost} lost, {settled_twice} settled twice; failed calls: {errors}");
+    // `verify` reports added columns.
+    for (table, ..) in TABLES {
+        session.run(&format!("ALTER TABLE queen.{table} DROP COLUMN IF EXISTS note")).await;
+    }
     session.check_storage().await;
     assert_eq!(unexpected_errors, Vec::<String>::new());
     assert!(pushed > 0);

@@ -119,6 +119,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("dlq_event_refuse", "", &nobody),
         call("dlq_select", "gen_random_uuid(), '{}', NULL, 1", &nobody),
         call("refuse_truncate", "", &nobody),
+        call("added_columns", "", &nobody),
         call("verify_tables", "NULL, NULL", &nobody),
         call("replay_failed_again", "", &nobody),
         call("dlq_payload", "'', false", &nobody),

@@ -7,11 +7,15 @@ const TABLES: [&str; 5] = ["segment", "partition", "cursor", "ready", "transacti
 
 /// Pushes, pops and acknowledges messages a and b.
 async fn push_pop_and_ack(db: &Db) {
+    push_pop_and_ack_unverified(db).await;
+    db.verify().await;
+}
+
+async fn push_pop_and_ack_unverified(db: &Db) {
     db.push("q", "a b").await;
     let batch = db.pop("'q', 'g', 10, subscription_mode => 'all'").await;
     assert_eq!(batch.ids, "a b");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "2");
-    db.verify().await;
 }
 
 /// pg_repack uses such triggers to copy changes of a table. If they did not fire, it would lose messages.
@@ -71,8 +75,29 @@ async fn added_columns_are_null() {
         ))
         .await;
     }
-    push_pop_and_ack(&db).await;
+    push_pop_and_ack_unverified(&db).await;
     assert_eq!(db.rows("SELECT DISTINCT note FROM queen.segment").await, "~");
+    for table in TABLES {
+        db.run(&format!("ALTER TABLE queen.{table} DROP COLUMN note")).await;
+    }
+    db.verify().await;
+}
+
+#[tokio::test]
+async fn verify_and_status_report_an_added_column_of_any_table_with_the_remedy() {
+    let db = Db::new().await;
+    let attention = "SELECT a ->> 'kind', a ->> 'text' FROM json_array_elements(queen.status() -> 'attention') a";
+    let tables = "SELECT relname FROM pg_class WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r'";
+    for table in db.rows(tables).await.lines() {
+        db.run(&format!(r#"ALTER TABLE queen.{table} ADD COLUMN "My note" text"#)).await;
+        let problem = db.rows("SELECT problem FROM queen.verify()").await;
+        let remedy = format!(r#"ALTER TABLE queen.{table} DROP COLUMN "My note""#);
+        assert!(problem.ends_with(&remedy) && problem.lines().count() == 1, "{table}: {problem}");
+        assert_eq!(db.rows(attention).await, format!("added_column|{problem}"));
+        db.run(&remedy).await;
+    }
+    db.verify().await;
+    assert_eq!(db.rows(attention).await, "");
 }
 
 #[tokio::test]
