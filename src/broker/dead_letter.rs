@@ -72,9 +72,8 @@ pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
         if known.len() >= 100 {
             known.clear();
         }
-        // Parsing cannot fail, because `queen.configure` has validated the queue's options.
-        let rules = Rules::compile(&options.dead_letter_rules).ok()?;
-        let made = Rc::new((rules, AllowedPaths::parse(&options.redaction_allow).ok()?));
+        let rules = Rules::from_stored(&options.dead_letter_rules);
+        let made = Rc::new((rules, AllowedPaths::from_stored(&options.redaction_allow)));
         known.insert(key, made.clone());
         Some(made)
     })

@@ -46,7 +46,7 @@ impl PayloadReader {
         if !self.allowed_paths.contains_key(&record.queue) {
             // Use the queue's current list of fields exempt from redaction, not the list from when the message failed.
             let queue = queue::find(&Tables::default(), record.tenant, &record.queue)?;
-            let paths = queue.and_then(|queue| AllowedPaths::parse(&queue.options.redaction_allow).ok());
+            let paths = queue.map(|queue| AllowedPaths::from_stored(&queue.options.redaction_allow));
             self.allowed_paths.insert(record.queue.clone(), paths.unwrap_or_default());
         }
         let readable = if is_encrypted { "" } else { &text };

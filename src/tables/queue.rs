@@ -11,7 +11,7 @@ use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use crate::settings;
-use queen_core::options::{Interface, Mode, QueueOptions};
+use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -52,7 +52,7 @@ fn parse(text: &str) -> Result<Rc<QueueOptions>> {
         if parsed.len() >= 1000 {
             parsed.clear();
         }
-        let options = Rc::new(QueueOptions::configured_default().merge(text, Mode::Replace)?);
+        let options = Rc::new(QueueOptions::from_stored(text)?);
         parsed.insert(text.to_owned(), options.clone());
         Ok(options)
     })

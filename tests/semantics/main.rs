@@ -57,6 +57,7 @@ mod retry;
 mod sidecar_functions;
 mod sidecar_queries;
 mod status;
+mod stored_data;
 mod subscription;
 mod table_changes;
 mod tenancy;

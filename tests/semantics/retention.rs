@@ -119,8 +119,8 @@ async fn an_error_in_one_queue_does_not_stop_the_retention_of_others() {
         db.push(queue, "a").await;
         db.age(queue, 1000).await;
     }
-    // An older version of the extension may refuse options that a newer version has stored.
-    db.run("UPDATE queen.queue SET options = '{\"retryLimit\": -1}' WHERE name = 'broken'").await;
+    // No function can read a queue with damaged options.
+    db.run("UPDATE queen.queue SET options = '{\"retryLimit\": []}' WHERE name = 'broken'").await;
     db.run("SET queen.automatic_maintenance = on").await;
     db.run("CALL queen.run_maintenance()").await;
     assert_eq!(db.stored_ids("q").await, "");

@@ -112,22 +112,28 @@ impl Rules {
                     "rule {n}: the code can have at most {MAX_CODE_CHARS} characters: A-Z a-z 0-9 . _ : -"
                 ));
             }
-            let regex = RegexBuilder::new(&rule.pattern)
-                .size_limit(MAX_COMPILED_BYTES)
-                .dfa_size_limit(MAX_COMPILED_BYTES)
-                .build()
-                .map_err(|_| {
-                    format!("rule {n}: the pattern is not a valid regular expression (RE2, no look-around)")
-                })?;
+            let regex = regex(&rule.pattern).ok_or_else(|| {
+                format!("rule {n}: the pattern is not a valid regular expression (RE2, no look-around)")
+            })?;
             Ok((regex, rule.class, rule.code.clone()))
         });
         compiled.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Compiles the rules of a queue without the limits for new rules. Leaves out a pattern that does not compile, so
+    /// that the other rules still apply.
+    pub fn from_stored(rules: &[Rule]) -> Self {
+        Self(rules.iter().filter_map(|rule| Some((regex(&rule.pattern)?, rule.class, rule.code.clone()))).collect())
     }
 
     /// Returns the class and the code of the first rule that matches the error text.
     pub fn first_match(&self, text: &str) -> Option<(Class, &str)> {
         self.0.iter().find(|(regex, ..)| regex.is_match(text)).map(|(_, class, code)| (*class, code.as_str()))
     }
+}
+
+fn regex(pattern: &str) -> Option<Regex> {
+    RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).dfa_size_limit(MAX_COMPILED_BYTES).build().ok()
 }
 
 /// Converts a text to a valid error code, which has at most 64 of the characters `A-Z a-z 0-9 . _ : -`. Replaces all

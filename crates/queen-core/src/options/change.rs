@@ -80,7 +80,7 @@ fn change(to: &mut QueueOptions, defaults: &QueueOptions, name: &str, value: &Va
         "redactionAllow" => redaction_allow: paths;
         "requireApproval" => require_approval: boolean;
         "owner" => owner: label;
-        "runbook" => runbook: web_address;
+        "runbook" => runbook: label;
         "severity" => severity: label;
         "deadLetterEffect" => dead_letter_effect: function_name;
         "retryBackoff" => retry_backoff: backoff;
@@ -168,17 +168,6 @@ fn function_name(name: &'static str, value: &Value) -> Result<String, OptionsErr
     let text = value.as_str().filter(|text| is_valid(text));
     text.map(str::to_owned)
         .ok_or_else(|| invalid(name, value, "a function name with its schema, such as \"shop.effect\", is allowed"))
-}
-
-/// Reads a web address, which may be empty. Allows only http and https, because programs may show the address as a
-/// link, and a link with `javascript:` would run code.
-fn web_address(name: &'static str, value: &Value) -> Result<String, OptionsError> {
-    let text = label(name, value)?;
-    let is_web = |scheme: &str| text.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
-    if text.is_empty() || is_web("http://") || is_web("https://") {
-        return Ok(text);
-    }
-    Err(invalid(name, value, "an address that begins with http:// or https://, or an empty string, is allowed"))
 }
 
 fn backoff(name: &'static str, value: &Value) -> Result<Backoff, OptionsError> {

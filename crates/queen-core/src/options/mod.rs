@@ -93,6 +93,12 @@ pub enum OptionsError {
         /// Description of the allowed values.
         allowed: String,
     },
+    /// The stored options of a queue were not written by queen.
+    #[error("the options of a queue are damaged near byte {column}: correct the column options of queen.queue")]
+    Damaged {
+        /// Where reading the JSON text has failed.
+        column: usize,
+    },
     /// The mode for changing options is neither `merge` nor `replace`.
     #[error("mode must be \"merge\" or \"replace\", got \"{shown}\"")]
     Mode {
@@ -114,7 +120,7 @@ impl OptionsError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown { .. } => ErrorKind::UnknownOption,
-            Self::NotAnObject { .. } | Self::Value { .. } => ErrorKind::InvalidOption,
+            Self::NotAnObject { .. } | Self::Value { .. } | Self::Damaged { .. } => ErrorKind::InvalidOption,
             Self::Mode { .. } => ErrorKind::InvalidArgument,
         }
     }
@@ -124,7 +130,7 @@ impl OptionsError {
         match self {
             Self::Unknown { name } => Some(name),
             Self::Value { name, .. } => Some(name),
-            Self::NotAnObject { .. } | Self::Mode { .. } => None,
+            Self::NotAnObject { .. } | Self::Damaged { .. } | Self::Mode { .. } => None,
         }
     }
 }
@@ -226,7 +232,8 @@ pub struct QueueOptions {
     pub require_approval: bool,
     /// The person or team that is responsible for the queue; at most 255 characters.
     pub owner: String,
-    /// Web address of the instructions for handling the queue's dead letters; at most 255 characters.
+    /// Where the instructions for handling the queue's dead letters are; at most 255 characters. Any text is allowed, so
+    /// link it only if it begins with `http://` or `https://`.
     pub runbook: String,
     /// How severe the dead letters of this queue are, as a text for operators; at most 255 characters.
     pub severity: String,
@@ -388,6 +395,16 @@ impl QueueOptions {
     pub fn of_pushed_queue(self, queue: &str) -> Self {
         let (namespace, task) = namespace_task(queue);
         Self { namespace, task, lease_time: 60, ..self }
+    }
+
+    /// Reads the options that [`QueueOptions::to_json`] of any release has written. The rules for new values do not
+    /// apply, because a stricter rule would lock the queues that were configured before it.
+    ///
+    /// # Errors
+    /// Returns [`OptionsError::Damaged`] if the text is not JSON, or if a value has the wrong type.
+    pub fn from_stored(json: &str) -> Result<Self, OptionsError> {
+        // The message of serde may quote a value, such as a pattern with customer data.
+        serde_json::from_str(json).map_err(|error| OptionsError::Damaged { column: error.column() })
     }
 
     /// Does the same as [`QueueOptions::merge_with_defaults`] with the defaults of the Queen MQ API.

@@ -41,6 +41,12 @@ impl AllowedPaths {
         });
         parsed.collect::<Result<_, _>>().map(Self)
     }
+
+    /// Reads the paths of a queue without the limits for new paths. Leaves out a path that it cannot read, whose values
+    /// are then redacted. Redaction has one bit for each path, so only the first [`MAX_PATHS`] count.
+    pub fn from_stored(paths: &[String]) -> Self {
+        Self(paths.iter().filter_map(|path| steps(path)).take(MAX_PATHS).collect())
+    }
 }
 
 fn steps(path: &str) -> Option<Vec<Step>> {

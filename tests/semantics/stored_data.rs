@@ -1,0 +1,60 @@
+//! What an earlier release has stored is read without the rules for new input.
+
+use crate::support::Db;
+use serde_json::{Value, json};
+
+/// Writes options past `configure`, as a release with other rules would have.
+async fn store_options(db: &Db, options: &Value) {
+    db.run(&format!("UPDATE queen.queue SET options = (options::jsonb || '{options}')::text WHERE name = 'q'")).await;
+}
+
+/// Files the next message of a queue as a dead letter of group `g`.
+async fn file(db: &Db, queue: &str) {
+    let batch = db.pop(&format!("'{queue}', 'g', subscription_mode => 'all'")).await;
+    assert_eq!(db.ack_with(&batch, &batch.ids, "dlq", &batch.lease, "'boom'").await, "ok released dlq");
+}
+
+#[tokio::test]
+async fn a_runbook_may_be_any_text() {
+    let db = Db::new().await;
+    let configure = r#"SELECT queen.configure('q', '{"runbook": "wiki/orders"}') ->> 'runbook'"#;
+    assert_eq!(db.rows(configure).await, "wiki/orders");
+}
+
+#[tokio::test]
+async fn a_queue_works_with_stored_options_that_configure_refuses() {
+    let db = Db::new().await;
+    db.configure("q", "{}").await;
+    let refused = json!({"owner": "x".repeat(300), "leaseTime": 700_000, "retentionSinkHold": "a b"});
+    assert_eq!(db.sqlstate(&format!("SELECT queen.configure('q', '{refused}')")).await, "QN006");
+    store_options(&db, &refused).await;
+    db.push("q", "a").await;
+    file(&db, "q").await;
+    db.run("SELECT queen.status(), queen.maintain(), (SELECT count(*) FROM queen.messages())").await;
+    db.verify().await;
+    let change = r#"SELECT o ->> 'retryLimit', o ->> 'leaseTime' FROM queen.configure('q', '{"retryLimit": 9}') o"#;
+    assert_eq!(db.rows(change).await, "9|700000");
+    assert_eq!(db.rows("SELECT queen.drop_queue('q')").await, "t");
+}
+
+#[tokio::test]
+async fn stored_rules_and_paths_apply_although_configure_refuses_their_list() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"deadLetterPayload": "redact"}"#).await;
+    let mut rules = vec![json!({"pattern": "(", "class": "policy"}); 40];
+    rules.push(json!({"pattern": format!("boom|{}", "x".repeat(600)), "class": "poison", "code": "BOOM"}));
+    store_options(&db, &json!({"deadLetterRules": rules, "redactionAllow": ["no path", "$.id"]})).await;
+    db.run(r#"SELECT queen.push('q', '{"id": 7, "card": 1}')"#).await;
+    file(&db, "q").await;
+    let dead_letter = "SELECT error_code, payload ->> 'id', payload ->> 'card' FROM queen.dlq('q')";
+    assert_eq!(db.rows(dead_letter).await, "BOOM|7|[REDACTED]");
+}
+
+#[tokio::test]
+async fn the_error_about_damaged_options_does_not_quote_them() {
+    let db = Db::new().await;
+    db.configure("q", "{}").await;
+    store_options(&db, &json!({"leaseTime": "secret"})).await;
+    let (state, message) = db.session().await.error("SELECT queen.pop('q', 'g')").await;
+    assert!(state == "QN006" && message.contains("damaged") && !message.contains("secret"), "{state} {message}");
+}
