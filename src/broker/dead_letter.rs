@@ -16,10 +16,12 @@ use crate::pg::transaction::nest_level;
 use crate::settings;
 use crate::tables::dead_letter;
 use crate::tables::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
+use crate::tables::dlq_event;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
 use crate::tables::subscription::Subscription;
+use crate::tables::version_history;
 use queen_core::classify::{Class, FailureReport, Rules, classify};
 use queen_core::fingerprint::fingerprint;
 use queen_core::headers::{self, Headers};
@@ -136,6 +138,7 @@ pub fn file(
     let mask_header = |text: String| if evidence.redaction == NOT_REDACTED { text } else { mask::error_text(&text) };
     let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
     let transaction_id = frame.transaction_id_text();
+    let by_broker = is_by_broker(queue.tenant, &frame, &transaction_id, found.stored_at);
     let record = Record {
         id: new_message_ids(failure.now, 1),
         tenant: queue.tenant,
@@ -146,7 +149,7 @@ pub fn file(
         group: group.name.clone(),
         offset,
         message_id: frame.id,
-        hops: replay_headers::hops(frame.by_broker, &transaction_id, read.as_ref()),
+        hops: replay_headers::hops(by_broker, &transaction_id, read.as_ref()),
         transaction_id: transaction_id.into_owned(),
         payload: evidence.kept.as_bytes().to_vec(),
         headers: evidence.kept_headers(read.as_ref()),
@@ -175,11 +178,26 @@ pub fn file(
     // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Recognise the
     // broker's copies of dead letters by the flag `by_broker`, because any producer can choose a `transaction_id` that
     // starts with `COPY_PREFIX`.
-    if !(frame.by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
+    if !(by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
         forward(tables, queue, &record, &evidence, allow)?;
     }
     pause::add_failure(queue, group, record);
     Ok(())
+}
+
+/// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.
+///
+/// Release 0.0.1 stored no flag for this. Its messages are recognised by their transaction id, and its replays also by
+/// the audit log. This holds only for messages from before the update, so producers cannot use it.
+fn is_by_broker(tenant: u128, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
+    if frame.by_broker {
+        return true;
+    }
+    let lacks_flag = || version_history::updated_from("0.0.1").is_some_and(|updated_at| stored_at < updated_at);
+    if replay_headers::has_replay_prefix(transaction_id) {
+        return lacks_flag() && dlq_event::has_replay(tenant, frame.id);
+    }
+    transaction_id.starts_with(COPY_PREFIX) && lacks_flag()
 }
 
 struct Kept<'a> {

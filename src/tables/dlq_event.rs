@@ -14,6 +14,16 @@ pub fn note_own(tenant: u128, action: &str, queue: &str, detail: &Value) {
     insert(Some(tenant), action, None, Some(queue), detail);
 }
 
+/// Returns whether the audit log names a message as the replay of a dead letter.
+pub fn has_replay(tenant: u128, message_id: u128) -> bool {
+    // `OFFSET 0` keeps the planner from reading the tenant's whole log through the index of tenants.
+    let statement = "SELECT 1 FROM (SELECT tenant, detail FROM queen.dlq_event \
+                                     WHERE detail ? 'messageId' AND detail ->> 'messageId' = $2::text OFFSET 0) e \
+                      WHERE tenant = $1 AND detail ? 'originalMessageId'";
+    let args = [uuid(tenant).into(), uuid(message_id).into()];
+    !spi::select("looking for a replay in the audit log", statement, &args, |_| Ok(())).is_empty()
+}
+
 fn insert(own_tenant: Option<u128>, action: &str, dlq_id: Option<u128>, queue: Option<&str>, detail: &Value) {
     let statement = "INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
          SELECT coalesce($1, queen.current_tenant()), CASE WHEN $1 IS NULL THEN queen.actor() ELSE 'queen' END, \

@@ -22,6 +22,7 @@ pub mod subscription;
 pub mod timer;
 pub mod trace;
 pub mod transaction_id;
+pub mod version_history;
 
 /// Clears this module's caches after a rollback, because the rollback may have removed rows to which the caches point.
 pub fn rolled_back() {

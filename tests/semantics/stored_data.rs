@@ -58,3 +58,59 @@ async fn the_error_about_damaged_options_does_not_quote_them() {
     let (state, message) = db.session().await.error("SELECT queen.pop('q', 'g')").await;
     assert!(state == "QN006" && message.contains("damaged") && !message.contains("secret"), "{state} {message}");
 }
+
+const UPDATE_FROM_FIRST_RELEASE: &str =
+    "INSERT INTO queen.version_history (version, updated_from) VALUES ('0.2.0', '0.0.1')";
+
+/// Pushes a message that looks like a replay of release 0.0.1: it has the headers, but not the broker's flag.
+async fn push_like_replay(db: &Db, transaction_id: &str) {
+    let headers = r#"{"x-replay-hops": "2"}"#;
+    db.run(&format!("SELECT queen.push('q', '1', transaction_id => '{transaction_id}', headers => '{headers}')")).await;
+}
+
+async fn audit_as_replay(db: &Db, transaction_id: &str) {
+    db.run(&format!(
+        "INSERT INTO queen.dlq_event (tenant, actor, action, detail)
+         SELECT queen.current_tenant(), 'ada', 'moved',
+                jsonb_build_object('messageId', message_id, 'originalMessageId', gen_random_uuid())
+           FROM queen.messages('q') WHERE transaction_id = '{transaction_id}'"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn a_replay_without_the_flag_keeps_its_hops_if_it_is_audited_and_older_than_the_update() {
+    let db = Db::new().await;
+    for id in ["dlq:old", "repair:old", "other:old"] {
+        push_like_replay(&db, id).await;
+        audit_as_replay(&db, id).await;
+    }
+    push_like_replay(&db, "dlq:unaudited").await;
+    db.run(UPDATE_FROM_FIRST_RELEASE).await;
+    // The audit log names a producer's message if a replay was dropped as its duplicate.
+    push_like_replay(&db, "dlq:new").await;
+    audit_as_replay(&db, "dlq:new").await;
+    for _ in 0..5 {
+        file(&db, "q").await;
+    }
+    assert_eq!(
+        db.rows(r#"SELECT transaction_id, hops FROM queen.dlq('q') ORDER BY "offset""#).await,
+        "dlq:old|2\nrepair:old|2\nother:old|0\ndlq:unaudited|0\ndlq:new|0"
+    );
+}
+
+#[tokio::test]
+async fn a_copy_without_the_flag_is_not_copied_again_if_it_is_older_than_the_update() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"deadLetterTo": "copies"}"#).await;
+    let copies = "SELECT count(*) FROM queen.messages('copies')";
+    db.push("q", "dead:never-updated dead:old").await;
+    file(&db, "q").await;
+    assert_eq!(db.rows(copies).await, "1");
+    db.run(UPDATE_FROM_FIRST_RELEASE).await;
+    db.push("q", "dead:new").await;
+    file(&db, "q").await;
+    assert_eq!(db.rows(copies).await, "1");
+    file(&db, "q").await;
+    assert_eq!(db.rows(copies).await, "2");
+}

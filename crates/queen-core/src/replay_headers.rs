@@ -10,12 +10,17 @@ pub const CAUSATION_ID: &str = "x-causation-id";
 /// Header with the transaction id of the original message.
 pub const ORIGINAL_TRANSACTION_ID: &str = "x-original-transaction-id";
 
+/// Returns whether a transaction id has the form that replays and repairs get. A producer can choose such an id, too.
+pub fn has_replay_prefix(transaction_id: &str) -> bool {
+    ["dlq:", "repair:"].iter().any(|prefix| transaction_id.starts_with(prefix))
+}
+
 /// Returns how often a message has been replayed.
 ///
 /// `by_broker` is a stored flag of the message, which is true if the broker itself has pushed the message. Returns 0 if
 /// `by_broker` is false, because a producer can write the same headers as a replay.
 pub fn hops(by_broker: bool, transaction_id: &str, headers: Option<&Headers<'_>>) -> i32 {
-    let is_replay = by_broker && ["dlq:", "repair:"].iter().any(|prefix| transaction_id.starts_with(prefix));
+    let is_replay = by_broker && has_replay_prefix(transaction_id);
     let hops = headers.filter(|_| is_replay).and_then(|headers| headers.get(REPLAY_HOPS));
     hops.and_then(|hops| hops.parse().ok()).unwrap_or(0).max(0)
 }
