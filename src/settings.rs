@@ -14,6 +14,7 @@ static ENCRYPTION_KEYS: Text = Text::new();
 static ENCRYPTION_KEY_FILE: Text = Text::new();
 static DEFAULT_SUBSCRIPTION_MODE: Text = Text::new();
 static DEFAULT_PARALLEL: Text = Text::new();
+static WORKER_DATABASES: Text = Text::new();
 static ZSTD_LEVEL: Number = Number::new(1);
 static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
@@ -58,6 +59,14 @@ pub fn declare() {
         c"queen.background_worker",
         c"Starts background workers for retention, housekeeping, replay plans and scheduled messages.",
         c"Needs queen in shared_preload_libraries. If off, queen's HTTP server or SQL must do the workers' tasks.",
+        ChangeableBy::ConfigurationFile,
+    );
+    text(
+        &WORKER_DATABASES,
+        c"queen.worker_databases",
+        c"Has no effect: background workers run in every database that has the extension.",
+        c"Exists so that configuration files of release 0.0.1 stay valid. See queen.background_worker.",
+        c"",
         ChangeableBy::ConfigurationFile,
     );
     switch(
