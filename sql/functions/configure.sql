@@ -9,6 +9,10 @@
 -- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
 -- refused until there is a key.
 --
+-- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
+-- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
+-- it may not change governance options of an existing queue, nor set deadLetterEffect.
+--
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/sql.md lists all options with their
@@ -16,7 +20,7 @@
 --   mode     merge or replace.
 -- Result: All options of the queue with their values, as one JSON object.
 -- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
---         (unknown mode).
+--         (unknown mode); 42501 (queen_sidecar changes a governance option).
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
@@ -32,4 +36,4 @@ Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concu
 dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
 Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;

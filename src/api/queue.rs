@@ -1,11 +1,12 @@
 //! SQL functions that configure and drop queues.
 
-use crate::broker::configure_queue::configure as configure_queue;
+use crate::broker::configure_queue::{Governance, configure as configure_queue};
 use crate::broker::drop_queue::drop_queue as drop_queue_by_name;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::function_call::Call;
+use crate::pg::privilege::may_execute_only_through;
 use crate::pg::table::Tables;
 use crate::settings;
 use pgrx::pg_sys::Datum;
@@ -22,7 +23,13 @@ arguments! {
 
 pub fn configure(call: &Call, args: ConfigureArguments<'_>) -> Result<Datum> {
     let changes = args.options.map_or("{}", |options| options.0);
-    let options = apply(args.queue, changes, args.mode, Interface::Sql)?;
+    // The sidecar of release 0.0.1 calls this function for all its clients, admins or not.
+    let (interface, governance) = if may_execute_only_through("queen_sidecar", "queen.configure(text, jsonb, text)") {
+        (Interface::QueenMq, Governance::Refused)
+    } else {
+        (Interface::Sql, Governance::Allowed)
+    };
+    let options = apply(args.queue, changes, args.mode, interface, governance)?;
     for (option, reason) in options.without_effect(changes) {
         pgrx::notice!("option {option} has no effect: {reason}");
     }
@@ -38,14 +45,22 @@ arguments! {
 }
 
 pub fn configure_json(call: &Call, args: ConfigureJsonArguments<'_>) -> Result<Datum> {
-    let options = apply(args.queue, args.options, args.mode, Interface::QueenMq)?;
+    // The sidecar has checked that only its admin clients change governance options.
+    let options = apply(args.queue, args.options, args.mode, Interface::QueenMq, Governance::Allowed)?;
     Ok(call.value(Value::Text(&options.to_json())))
 }
 
-fn apply(queue: &str, changes: &str, mode: Option<&str>, interface: Interface) -> Result<QueueOptions> {
+fn apply(
+    queue: &str,
+    changes: &str,
+    mode: Option<&str>,
+    interface: Interface,
+    governance: Governance,
+) -> Result<QueueOptions> {
     names::check_queue(queue)?;
     let mode = Mode::parse(mode)?;
-    let options = configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface)?;
+    let options =
+        configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
     if options.encryption_enabled && settings::key_ring().map_or(true, |ring| ring.is_empty()) {
         pgrx::warning!(
             "queue \"{}\" is encrypted, but no usable key is configured: pushes are refused until queen.encryption_keys \

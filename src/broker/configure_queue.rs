@@ -1,13 +1,21 @@
 //! Creates queues with options, and changes the options of existing queues.
 
 use crate::broker::delivery_hints;
-use crate::error::{ErrorKind, Result, error};
+use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::settings;
 use crate::tables::queue::{self, Queue};
 use crate::tables::{dlq_event, parallel_cursor};
 use queen_core::options::{Interface, Mode, QueueOptions};
+
+/// Whether a caller may change the governance options, which decide who approves replays and which data is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Governance {
+    Allowed,
+    /// The caller may set them only for a new queue, and never `deadLetterEffect`, which names a function to run.
+    Refused,
+}
 
 /// Changes options of a queue, given as a JSON object, and creates the queue if it does not exist. Returns all options
 /// of the queue. The default options depend on `interface` (SQL or the HTTP API).
@@ -18,17 +26,27 @@ pub fn configure(
     changes: &str,
     mode: Mode,
     interface: Interface,
+    governance: Governance,
 ) -> Result<QueueOptions> {
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
     let defaults = settings::queue_defaults(interface)?;
     let Some(queue) = queue::find(tables, tenant, name)? else {
         let options = defaults.merge_with_defaults(changes, mode, &defaults)?;
+        if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
+            return Err(needs_admin("setting deadLetterEffect"));
+        }
         queue::create(tables, tenant, name, options.clone())?;
         audit(name, &defaults, &options);
         return Ok(options);
     };
     let options = queue.options.merge_with_defaults(changes, mode, &defaults)?;
+    if governance == Governance::Refused
+        && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
+    {
+        let names: Vec<&str> = changed.keys().map(String::as_str).collect();
+        return Err(needs_admin(&format!("changing {} of an existing queue", names.join(", "))));
+    }
     if options.parallel < queue.options.parallel && parallel_cursor::any_of_queue(tables, queue.qid) {
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
@@ -42,6 +60,11 @@ pub fn configure(
     audit(name, &queue.options, &options);
     announce(tables, &queue, &options);
     Ok(options)
+}
+
+fn needs_admin(action: &str) -> Error {
+    error(ErrorKind::PermissionDenied, format!("{action} needs the role queen_admin"))
+        .with_hint("Call queen.configure as a member of queen_admin, or use a current sidecar as an admin client.")
 }
 
 /// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.

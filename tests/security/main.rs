@@ -1,5 +1,6 @@
 //! Tests of the rights of each role, tenants, hostile search paths, encrypted data and the audit log.
 
+mod configure;
 mod dead_letters;
 mod default_privileges;
 mod encryption;
