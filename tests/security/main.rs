@@ -3,6 +3,7 @@
 mod configure;
 mod dead_letters;
 mod default_privileges;
+mod direct_grants;
 mod encryption;
 mod roles;
 mod search_path;
