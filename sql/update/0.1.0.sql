@@ -27,3 +27,15 @@ ALTER TYPE queen.ack_result ADD ATTRIBUTE settled bigint;
 ALTER TYPE queen.stored_message
     ADD ATTRIBUTE payload_bytes bigint, ADD ATTRIBUTE is_redacted boolean, ADD ATTRIBUTE page_cursor text;
 ALTER TYPE queen.dlq_audit_event ADD ATTRIBUTE login text;
+
+-- These views now call another function with their reader's rights. Whoever was granted a view gets its function.
+SELECT coalesce(changed_rights, '[]') || coalesce(jsonb_agg(jsonb_build_object(
+           'class', 'pg_proc'::regclass::oid, 'name', v.function, 'granted', true, 'grantee', g.grantee,
+           'privilege_type', 'EXECUTE', 'is_grantable', false)), '[]')
+  INTO changed_rights
+  FROM (VALUES ('queen.queues', 'queen.depth'), ('queen.consumer_groups', 'queen.depth'),
+               ('queen.partitions', 'queen.offset_before'), ('queen.group_partitions', 'queen.offset_before')) v(view, function),
+       LATERAL (SELECT c.grantee FROM jsonb_to_recordset(changed_rights) c(name text, granted boolean, grantee oid)
+                 WHERE c.name = v.view AND c.granted
+                 UNION
+                SELECT (aclexplode(a.attacl)).grantee FROM pg_attribute a WHERE a.attrelid = v.view::regclass) g;

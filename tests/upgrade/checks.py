@@ -2,6 +2,7 @@
 
 import json
 import time
+from functools import partial
 
 import psycopg
 from database import ONCE, THIRD_TENANT, Database
@@ -17,7 +18,7 @@ def differences(wanted, found, path=""):
         if len(wanted) != len(found):
             yield f"{path} has {len(found)} elements instead of {len(wanted)}"
         else:
-            for n, pair in enumerate(zip(wanted, found)):
+            for n, pair in enumerate(zip(wanted, found, strict=True)):
                 yield from differences(*pair, f"{path}[{n}]")
     elif wanted != found:
         yield f"{path} is {found!r:.80} instead of {wanted!r:.80}"
@@ -44,8 +45,12 @@ def drain(db, queue, group, partition=None):
 def steps(db, facts):
     """Yields (name, function). The comparisons come first, because the later steps change the data."""
     answers, plans = facts["answers"], facts["plans"]
+
+    def compare(name, tenant, sql):
+        expect(answers[name], answer(db, tenant, sql))
+
     for name, tenant, sql in each_question(facts):
-        yield name, lambda: expect(answers[name], answer(db, tenant, sql))
+        yield name, partial(compare, name, tenant, sql)
     yield "verify before", lambda: expect([], db.rows("SELECT * FROM queen.verify()"))
 
     def login_is_not_invented():
@@ -78,7 +83,7 @@ def steps(db, facts):
             )
 
     for lease in facts["leases"]:
-        yield f"live lease of group {lease['group']}: {lease['how']}", lambda: settle(lease)
+        yield f"live lease of group {lease['group']}: {lease['how']}", partial(settle, lease)
 
     def rest_arrives(group):
         settled = {
@@ -105,7 +110,7 @@ def steps(db, facts):
             expect(3, got[0]["delivery_attempt"])
 
     for group in ("billing", "late", "named", "retrying", "one", "wide", "nacker", "releaser", "acker"):
-        yield f"group {group} gets the rest, in order", lambda: rest_arrives(group)
+        yield f"group {group} gets the rest, in order", partial(rest_arrives, group)
 
     def paused_group():
         expect([], db.pop("up.orders", "paused"))
@@ -168,7 +173,7 @@ def steps(db, facts):
         ("paused", "dlq_resume_plan"),
         ("canary_done", "dlq_widen"),
     ]:
-        yield f"plan in state {name} runs to its end", lambda: finish(name, *calls)
+        yield f"plan in state {name} runs to its end", partial(finish, name, *calls)
     yield (
         "approved repair",
         lambda: expect(
@@ -188,7 +193,7 @@ def steps(db, facts):
         )
     for queue in ("up.secret", "up.redacted"):
 
-        def move():
+        def move(queue=queue):
             expect(
                 "moved",
                 db.one("SELECT queen.dlq_move_v1(id, 'up.moved', queue) ->> 'result' FROM queen.dlq(%s)", queue),

@@ -6,6 +6,7 @@ import time
 
 import psycopg
 from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
+from psycopg.types.json import Jsonb
 from questions import answer, each_question
 
 
