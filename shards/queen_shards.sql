@@ -218,9 +218,10 @@ BEGIN
 END
 $$;
 
--- Returns the settings of this session that shards need for a call.
+-- Returns the settings of this session that shards need for a call. The built-in value of queen.default_parallel is sent as an
+-- empty text, so that the compatibility of the shard decides.
 CREATE FUNCTION queen_shards.settings() RETURNS text[] LANGUAGE sql STABLE AS $$
-    SELECT ARRAY[queen.current_tenant()::text, queen.actor(), current_setting('queen.default_parallel'),
+    SELECT ARRAY[queen.current_tenant()::text, queen.actor(), coalesce(nullif(current_setting('queen.default_parallel'), 'default'), ''),
                  current_setting('queen.default_subscription_mode')]
 $$;
 
@@ -526,6 +527,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_plan({plan_id})', NULL,
      'dlq_approve dlq_cancel_plan dlq_pause_plan dlq_resume_plan dlq_run dlq_widen dlq_plan_status dlq_plan_records'),
     ('one', 'queen_shards.of_operations({operations}::text)', NULL, 'transaction transaction_json timers_json'),
+    ('one', '0', NULL, 'compatibility'),
     -- Runs on several shards, and merges their results. `detail` is the order of the rows.
     ('all', 'queen_shards.of_queue_or_all({queue})', NULL,
      'dlq_count dlq_events dlq_stats find_messages history search_messages verify drop_consumer_group dlq_list_json'),
@@ -554,7 +556,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('each', NULL, NULL, 'run_maintenance run_replays run_timers'),
     -- Runs in the router.
     ('local', NULL, NULL, 'help current_tenant actor decode_segment depth offset_before place'),
-    ('refused', NULL, NULL, 'flush process_once next')) r(kind, shards, detail, names)
+    ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);
 
 -- Creates a PL/Proxy function. `statement` is the SELECT statement for the shards, without the word SELECT.

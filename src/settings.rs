@@ -4,7 +4,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::guc::{ChangeableBy, Number, Switch, Text, is_set_already, number, reserve_prefix, switch, text};
 use pgrx::pg_sys;
 use queen_core::envelope::KeyRing;
-use queen_core::options::{Interface, Parallel, QueueOptions};
+use queen_core::options::Parallel;
 use queen_core::segment::EncodeOptions;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -235,6 +235,11 @@ pub fn processed_message_days() -> i32 {
 
 /// Returns whether PostgreSQL has reset the setting `name` because the session had no right to set it.
 fn was_refused(name: &str) -> bool {
+    has_built_in_value(name)
+}
+
+/// Returns whether nobody has set the setting `name`.
+fn has_built_in_value(name: &str) -> bool {
     let source = crate::pg::spi::read_as_owner(|client| {
         client
             .select("SELECT source FROM pg_catalog.pg_settings WHERE name = $1", Some(1), &[name.into()])?
@@ -262,21 +267,20 @@ pub fn decrypt_imported_payloads() -> bool {
     DECRYPT_IMPORTED_PAYLOADS.get()
 }
 
-/// Returns the default options of a new queue, which depend on the API through which it is created.
-///
-/// # Errors
-/// Returns `InvalidArgument` if `queen.default_parallel` has an unknown value.
-pub fn queue_defaults(interface: Interface) -> Result<QueueOptions> {
-    let defaults = QueueOptions::default_of(interface);
-    Ok(match interface {
-        Interface::Sql => QueueOptions { parallel: default_parallel()?, ..defaults },
-        // Queues created through the API of the broker Queen MQ ignore `queen.default_parallel`, because its clients
-        // expect to receive the messages of a partition in order.
-        Interface::QueenMq => defaults,
-    })
+/// Returns whether a user has set `queen.default_parallel`, in a configuration file, for a role or in the session.
+pub fn is_default_parallel_chosen() -> bool {
+    match DEFAULT_PARALLEL.get() {
+        None => false,
+        Some("default") => !has_built_in_value("queen.default_parallel"),
+        Some(_) => true,
+    }
 }
 
-fn default_parallel() -> Result<Parallel> {
+/// Returns the value of `queen.default_parallel`.
+///
+/// # Errors
+/// Returns `InvalidArgument` if the value is unknown.
+pub fn default_parallel() -> Result<Parallel> {
     let word = DEFAULT_PARALLEL.get().unwrap_or("default");
     Parallel::parse(word).ok_or_else(|| {
         let word = queen_core::names::cut(word, 64);

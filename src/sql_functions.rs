@@ -154,5 +154,8 @@ sql_functions! {
     queen_maintain => Writes api::maintain::maintain;
     queen_run_maintenance => Writes api::maintain::run_maintenance;
     queen_current_tenant => Reads api::queue::current_tenant;
+    queen_compatibility => Reads api::compatibility::compatibility;
+    queen_set_compatibility => Writes api::compatibility::set_compatibility;
+    queen_compatibility_changed => Reads api::compatibility::compatibility_changed;
     queen_actor => Reads api::queue::actor;
 }

@@ -71,7 +71,8 @@ BEGIN
             'dlq_plan dlq_effect dlq_approve dlq_run dlq_plan_status dlq_plan_records dlq_widen dlq_pause_plan dlq_resume_plan dlq_cancel_plan '
             'replay_plans run_replays'),
         (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant help')),
+        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant '
+            'compatibility set_compatibility help')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (

@@ -4,13 +4,14 @@ use crate::api::arguments;
 use crate::broker::ack_batch::{self, Acknowledged};
 use crate::broker::lease;
 use crate::broker::settle::Ack;
-use crate::error::{Error, ErrorKind, Result, error};
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Interval, Json, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::compatible_release;
 use pgrx::pg_sys::Datum;
 use queen_core::ack::{AckResult, Status};
 use queen_core::names;
@@ -30,13 +31,21 @@ fn columns<'a>(index: i32, transaction_id: &'a str, result: &AckResult) -> [Valu
     ]
 }
 
-fn unknown_status(status: &str) -> Error {
+/// Returns an error for an unknown status. With the behaviour of release 0.0.1, warns and returns `failed`.
+fn unknown_status(status: &str) -> Result<Status> {
     let status = names::cut(status, 64);
-    error(ErrorKind::InvalidArgument, format!("unknown status \"{status}\"; use completed, failed, retry or dlq"))
+    if compatible_release::read().refuses_unknown_status() {
+        let message = format!("unknown status \"{status}\"; use completed, failed, retry or dlq");
+        return Err(error(ErrorKind::InvalidArgument, message));
+    }
+    // JSON allows NUL characters, but PostgreSQL's messages do not.
+    let status = status.replace('\0', "\u{fffd}");
+    pgrx::warning!("unknown status \"{status}\" counts as failed; use completed, failed, retry or dlq");
+    Ok(Status::Failed)
 }
 
 fn parse_status(status: Option<&str>) -> Result<Status> {
-    Status::parse(status).ok_or_else(|| unknown_status(status.unwrap_or_default()))
+    Status::parse(status).map_or_else(|| unknown_status(status.unwrap_or_default()), Ok)
 }
 
 /// Returns the time until a message is delivered again, in microseconds.
@@ -48,11 +57,11 @@ fn parse_delay(delay: Option<Interval>) -> Result<Option<i64>> {
     }
 }
 
-/// Returns an error if an acknowledgment has an unknown status. The SQL functions for the sidecar do not validate
+/// Reports the first unknown status with [`unknown_status`]. The SQL functions for the sidecar do not validate
 /// statuses, because the HTTP API treats an unknown status as `failed`.
 pub(super) fn check_statuses<'a>(items: impl IntoIterator<Item = &'a AckItem>) -> Result<()> {
     match items.into_iter().find_map(|item| item.unknown_status.as_deref()) {
-        Some(status) => Err(unknown_status(status)),
+        Some(status) => unknown_status(status).map(drop),
         None => Ok(()),
     }
 }

@@ -12,6 +12,7 @@ use crate::pg::function_arguments::{Timestamp, arguments};
 use crate::pg::function_call::{Call, Rows};
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::compatible_release;
 use crate::tables::queue::Queue;
 use pgrx::pg_sys::Datum;
 use queen_core::names;
@@ -171,12 +172,12 @@ pub fn messages(
     (args, payloads, more): (MessagesArguments<'_>, PayloadArguments, MoreMessagesArguments<'_>),
 ) -> Result<Datum> {
     let max_rows = match args.max_rows {
-        None => usize::MAX,
-        limit => arguments::not_negative(limit, "max_rows", 0)? as usize,
+        None if compatible_release::read().null_lists_all_messages() => usize::MAX,
+        limit => arguments::not_negative(limit, "max_rows", DEFAULT_MAX_ROWS)? as usize,
     };
     // Warn that the list of messages was cut off only if `max_rows` has its default value, because callers that choose
     // another limit expect an incomplete result.
-    let is_default_limit = args.max_rows == Some(DEFAULT_MAX_ROWS);
+    let is_default_limit = max_rows == DEFAULT_MAX_ROWS as usize;
     let filter = MessageFilter {
         queue: args.queue,
         partition: args.partition,
@@ -199,8 +200,9 @@ pub fn messages(
         ControlFlow::Continue(())
     })?;
     if found > max_rows {
+        let all = if compatible_release::read().null_lists_all_messages() { "NULL" } else { "2147483647" };
         pgrx::notice!(
-            "queen.messages returns only the newest {max_rows} matching messages; pass max_rows => NULL to get all"
+            "queen.messages returns only the newest {max_rows} matching messages; pass max_rows => {all} to get all"
         );
     }
     rows.done()

@@ -6,6 +6,7 @@
 pub mod ack;
 pub mod arguments;
 pub mod cancel;
+pub mod compatibility;
 pub mod depth;
 pub mod dlq;
 pub mod dlq_delete;

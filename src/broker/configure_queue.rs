@@ -4,9 +4,8 @@ use crate::broker::delivery_hints;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction;
-use crate::settings;
 use crate::tables::queue::{self, Queue};
-use crate::tables::{dlq_event, parallel_cursor};
+use crate::tables::{compatible_release, dlq_event, parallel_cursor};
 use queen_core::options::{Interface, Mode, QueueOptions};
 
 /// Whether a caller may change the governance options, which decide who approves replays and which data is kept.
@@ -30,9 +29,9 @@ pub fn configure(
 ) -> Result<QueueOptions> {
     // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
     queue::lock_name(tables, tenant, name);
-    let defaults = settings::queue_defaults(interface)?;
+    let (compatibility, defaults) = (compatible_release::read(), compatible_release::queue_defaults(interface)?);
     let Some(queue) = queue::find(tables, tenant, name)? else {
-        let options = defaults.merge_with_defaults(changes, mode, &defaults)?;
+        let options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
         if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
             return Err(needs_admin("setting deadLetterEffect"));
         }
@@ -40,7 +39,7 @@ pub fn configure(
         audit(name, &defaults, &options);
         return Ok(options);
     };
-    let options = queue.options.merge_with_defaults(changes, mode, &defaults)?;
+    let options = compatibility.change_options(&queue.options, changes, mode, &defaults)?;
     if governance == Governance::Refused
         && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
     {

@@ -14,6 +14,7 @@ use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::pg::transaction::nest_level;
 use crate::settings;
+use crate::tables::compatible_release;
 use crate::tables::dead_letter;
 use crate::tables::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
 use crate::tables::dlq_event;
@@ -341,8 +342,10 @@ fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> R
     if let Some(queue) = queue::find(tables, source.tenant, name)? {
         return Ok(queue);
     }
-    let mut options =
-        QueueOptions { encryption_enabled: secret, ..settings::queue_defaults(Interface::Sql)?.of_pushed_queue(name) };
+    let mut options = QueueOptions {
+        encryption_enabled: secret,
+        ..compatible_release::queue_defaults(Interface::Sql)?.of_pushed_queue(name)
+    };
     if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {
         options.dead_letter_payload = DeadLetterPayload::Encrypt;
         options.redaction_allow = source.options.redaction_allow.clone();

@@ -14,7 +14,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, spi};
 use crate::settings;
 use crate::tables::maintenance_progress::Progress;
-use crate::tables::{cursor, delivery, dlq_tally, parallel_cursor, queue};
+use crate::tables::{compatible_release, cursor, delivery, dlq_tally, parallel_cursor, queue};
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -107,7 +107,9 @@ fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     if after == 0 {
         drop_group::drop_idle(&tables, &queue);
     }
-    retention::apply(&tables, &queue, after, Some(until), EmptyPartition::Drop, &mut Removed::default())
+    let empty_partition =
+        if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
+    retention::apply(&tables, &queue, after, Some(until), empty_partition, &mut Removed::default())
 }
 
 fn warn_of_failure(qid: i64, message: &str) {

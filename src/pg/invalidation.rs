@@ -1,7 +1,7 @@
-//! Tells all backends that queues or consumer groups have changed, so that they clear their caches.
+//! Tells all backends that queues, groups or the compatibility have changed, so that they clear their caches.
 #![allow(unsafe_code)]
 
-use crate::pg::table_layout::{LAYOUTS, PARTITION, QUEUE, SUBSCRIPTION};
+use crate::pg::table_layout::{COMPATIBLE_RELEASE, LAYOUTS, PARTITION, QUEUE, SUBSCRIPTION};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -32,7 +32,28 @@ pub fn list_changed() {
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[SUBSCRIPTION].oid(0)) }
 }
 
+/// Counts how often this backend was notified that `queen.compatible_release` may have changed.
+static COMPATIBILITY_GENERATION: AtomicU64 = AtomicU64::new(0);
+
+/// Returns a number that rises after each commit that changed `queen.compatible_release`.
+pub fn compatibility_generation() -> u64 {
+    // SAFETY: processing invalidation messages is safe here, because PostgreSQL also does it whenever it locks a table.
+    unsafe { pg_sys::AcceptInvalidationMessages() };
+    COMPATIBILITY_GENERATION.load(Relaxed)
+}
+
+/// When this transaction commits, notifies every backend that `queen.compatible_release` has changed.
+pub fn compatibility_changed() {
+    COMPATIBILITY_GENERATION.fetch_add(1, Relaxed);
+    // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
+    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[COMPATIBLE_RELEASE].oid(0)) }
+}
+
 unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
+    let compatible_release = LAYOUTS[COMPATIBLE_RELEASE].known_oid();
+    if relid == Oid::INVALID || [0, relid.to_u32()].contains(&compatible_release) {
+        COMPATIBILITY_GENERATION.fetch_add(1, Relaxed);
+    }
     if relid.to_u32() == LAYOUTS[SUBSCRIPTION].known_oid() {
         CREATED_OR_DROPPED.fetch_add(1, Relaxed);
     }

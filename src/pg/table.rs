@@ -282,7 +282,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 13],
+    slots: [OnceCell<RefCell<Table>>; 14],
 }
 
 macro_rules! tables {
@@ -319,5 +319,6 @@ impl Tables {
         10 dlq_tally_filed;
         11 parallel_cursor;
         12 delivery;
+        13 compatible_release;
     }
 }

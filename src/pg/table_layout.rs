@@ -18,7 +18,7 @@ const fn layout(name: &'static CStr, columns: usize, indexes: &'static [&'static
     Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 5] }
 }
 
-pub static LAYOUTS: [Layout; 13] = [
+pub static LAYOUTS: [Layout; 14] = [
     layout(c"queue", 5, &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
@@ -45,12 +45,14 @@ pub static LAYOUTS: [Layout; 13] = [
     layout(c"dlq_tally_filed", 13, &[]),
     layout(c"parallel_cursor", 6, &[c"parallel_cursor_gid_pid_seq_idx"]),
     layout(c"delivery", 10, &[c"delivery_gid_pid_due_at_idx", c"delivery_lease_id_idx"]),
+    layout(c"compatible_release", 1, &[c"compatible_release_pkey"]),
 ];
 
-/// Positions of the tables `queue`, `partition` and `subscription` in [`LAYOUTS`].
+/// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].
 pub const QUEUE: usize = 0;
 pub const PARTITION: usize = 1;
 pub const SUBSCRIPTION: usize = 5;
+pub const COMPATIBLE_RELEASE: usize = 13;
 
 /// Clears the cached oids when the catalog `pg_class` changes, because the extension may have been created again.
 unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _hash: u32) {

@@ -1,6 +1,7 @@
 //! Reads, writes and locks the rows of the broker's tables. Each table has its own file in this folder.
 
 pub mod added_columns;
+pub mod compatible_release;
 pub mod cursor;
 pub mod dead_letter;
 pub mod dead_letter_filter;
@@ -26,6 +27,7 @@ pub mod version_history;
 
 /// Clears this module's caches after a rollback, because the rollback may have removed rows to which the caches point.
 pub fn rolled_back() {
+    compatible_release::clear_cache();
     partition_cache::clear();
     delivery::forget_scan_starts();
     delivery_hint::forget_scan_starts();

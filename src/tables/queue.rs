@@ -10,7 +10,7 @@ use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
-use crate::settings;
+use crate::tables::compatible_release;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -168,7 +168,7 @@ pub fn find_or_create(tables: &Tables, tenant: u128, name: &str, interface: Inte
     lock_name(tables, tenant, name);
     let queue = match find(tables, tenant, name)? {
         Some(queue) => queue,
-        None => create(tables, tenant, name, settings::queue_defaults(interface)?.of_pushed_queue(name))?,
+        None => create(tables, tenant, name, compatible_release::queue_defaults(interface)?.of_pushed_queue(name))?,
     };
     unlock(name_lock(tenant, name));
     Ok(queue)

@@ -608,6 +608,18 @@ async fn only_admins_change_approval_retention_and_encryption() {
 }
 
 #[tokio::test]
+async fn with_the_behaviour_of_the_first_release_a_retention_period_does_not_turn_retention_on() {
+    let http = sidecar_with(&AUTHENTICATION).await;
+    http.sql().await.batch_execute("SELECT queen.set_compatibility('0.0.1')").await.unwrap();
+    // Sending the same period again changes nothing, so it needs no admin.
+    for (token, mode) in [(ADA, "merge"), (GRACE, "merge"), (GRACE, "replace")] {
+        let body = json!({"queue": "q", "mode": mode, "options": {"retentionSeconds": 60}});
+        let answer = request_as(&http, token, Method::POST, "/api/v1/configure", body).await.expect(200);
+        assert_eq!(answer["options"]["retentionEnabled"], false, "{mode}");
+    }
+}
+
+#[tokio::test]
 async fn a_dry_run_shows_what_the_messages_mean_although_the_function_may_fail() {
     let http = crate::sidecar().await;
     file_dead_letters(&http, "q", 1).await;

@@ -159,6 +159,9 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         ("wait_changes", "CALL queen.wait_changes(NULL, 0)".to_owned(), sidecar.clone()),
         call("due_json", "'[[\"r\", \"x\"]]'", &sidecar),
         call("current_tenant", "", &ROLES.to_vec()),
+        call("compatibility", "", &ROLES.to_vec()),
+        call("set_compatibility", "NULL", &admin),
+        call("compatibility_changed", "", &nobody),
     ]
 }
 

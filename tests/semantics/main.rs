@@ -12,6 +12,7 @@ mod browse;
 mod cancel;
 mod cancelled_statements;
 mod clock;
+mod compatibility;
 mod conflation;
 mod damage;
 mod dead_letter_moves;

@@ -6,12 +6,14 @@ use crate::error::{CallError, Problem};
 use crate::http::json_body;
 use axum::http::StatusCode;
 use bytes::Bytes;
+use queen_core::compatibility::Compatibility;
 use queen_core::options::{GOVERNANCE_OPTIONS, Mode, OPTION_NAMES, OptionsError, QueueOptions};
 use serde_json::{Map, Value, json};
 
 const CONFIGURE: Statement = "SELECT queen.configure_json($1, $2, $3)";
 /// The queue's id needs its own query, because the statement that creates a queue cannot see the new row.
 const QUEUE_ID: Statement = "SELECT to_json(id)::text FROM queen.queues WHERE queue = $1";
+const COMPATIBILITY: Statement = "SELECT release FROM queen.compatibility() release WHERE release IS NOT NULL";
 const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue = $1";
 
 /// Maximum size of a configure request in bytes, kept low because parsed JSON needs 12 times the memory of its text.
@@ -41,7 +43,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     let mut change = Change { options: options(&mut body)?, mode };
     // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
     // JSON field `invalid`.
-    change.apply(&QueueOptions::configured_default())?;
+    change.apply(&QueueOptions::configured_default(), Compatibility::Current)?;
     if !context.caller.may_govern {
         change = without_governance(&context, &queue, change).await?;
     }
@@ -82,13 +84,14 @@ struct Change {
 
 impl Change {
     /// Returns a queue's `options` with this change applied, or returns 400 with the name of an invalid option.
-    fn apply(&self, options: &QueueOptions) -> Result<QueueOptions, Problem> {
+    fn apply(&self, options: &QueueOptions, compatibility: Compatibility) -> Result<QueueOptions, Problem> {
         let invalid = |error: OptionsError| {
             let body = json!({ "error": error.to_string(), "invalid": error.option() });
             Problem::bad_request("").with_body(body)
         };
         let mode = Mode::parse(Some(self.mode)).map_err(invalid)?;
-        options.merge(&Value::Object(self.options.clone()).to_string(), mode).map_err(invalid)
+        let changes = Value::Object(self.options.clone()).to_string();
+        compatibility.change_options(options, &changes, mode, &QueueOptions::configured_default()).map_err(invalid)
     }
 }
 
@@ -100,13 +103,15 @@ async fn without_governance(context: &Context, queue: &str, change: Change) -> R
     let Some(current) = context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? else {
         // Even on a new queue, only admins may set the option `deadLetterEffect`, because it names an SQL function that
         // the sidecar will run.
-        if change.apply(&QueueOptions::configured_default())?.dead_letter_effect.is_empty() {
+        if change.apply(&QueueOptions::configured_default(), Compatibility::Current)?.dead_letter_effect.is_empty() {
             return Ok(change);
         }
         return Err(Problem::new(StatusCode::FORBIDDEN, "setting deadLetterEffect needs the role admin"));
     };
     let current: QueueOptions = serde_json::from_str(&current).map_err(|_| CallError::Lost)?;
-    let wanted = change.apply(&current)?;
+    let release = context.app.database.find(context.caller.tenant, COMPATIBILITY, &[]).await?;
+    let compatibility = Compatibility::of_release(release.as_deref()).map_err(|_| CallError::Lost)?;
+    let wanted = change.apply(&current, compatibility)?;
     if let Some(Value::Object(changes)) = current.governance_changes(&wanted) {
         let names: Vec<&str> = changes.keys().map(String::as_str).collect();
         let error = format!("changing {} of an existing queue needs the role admin", names.join(", "));

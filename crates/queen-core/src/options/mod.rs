@@ -442,6 +442,11 @@ impl QueueOptions {
             "retryDelay" | "retryMaxDelay" | "retryJitter" if self.retry_backoff == Backoff::None => {
                 Some("retryBackoff is none, so there is no pause after a failure")
             }
+            "retentionSeconds" | "completedRetentionSeconds"
+                if !self.retention_enabled && !changes.contains_key("retentionEnabled") =>
+            {
+                Some("retentionEnabled is false, so no message is deleted")
+            }
             "concurrency" if self.parallel == Parallel::None => {
                 Some("it limits only parallel partitions, and the option parallel is none")
             }
