@@ -3,6 +3,7 @@
 mod dead_letters;
 mod first_minutes;
 mod kills;
+mod order;
 mod pgbouncer;
 mod python;
 mod queuey;

@@ -92,3 +92,23 @@ async fn worker_and_producer_of_queuey_run_on_queen() {
                     max attempts (3) exhausted after attempt 3: service is down retries_exhausted";
     assert_eq!(db.session.one(&reasons).await, expected);
 }
+
+#[tokio::test]
+async fn a_worker_of_queuey_without_queen_admin_keeps_the_order_of_a_partition() {
+    let db = Database::new().await;
+    for to in ["flaky", "ada"] {
+        let job = serde_json::json!({"job_type": SendEmail::NAME, "payload": {"to": to}});
+        db.session.run(&format!("SELECT queen.push('{EMAILS}', '{job}', partition => 'ada')")).await;
+    }
+    let backend = Arc::new(QueenBackend::new(db.consumer_pool().await));
+    let log = Log::default();
+    let worker = Worker::<AppQueues, _>::builder(backend).handler(Handler(log.clone())).build().await.unwrap();
+    let stop = worker.handle();
+    let worker = tokio::spawn(worker.run());
+    db.session.wait_for(&format!("SELECT pending + processing = 0 FROM queen.queues WHERE queue = '{EMAILS}'")).await;
+    stop.shutdown();
+    worker.await.unwrap().unwrap();
+
+    let run = |to: &str, attempt| (to.to_owned(), attempt, 0);
+    assert_eq!(*log.lock().unwrap(), [run("flaky", 1), run("flaky", 2), run("flaky", 3), run("ada", 1)]);
+}

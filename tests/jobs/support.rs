@@ -27,6 +27,11 @@ impl Database {
         let url = url(cluster, &name);
         Self { session: Session::open(cluster, &name).await, pool: connect(&url).await, url }
     }
+
+    /// Returns a pool whose connections have only the role `queen_consumer`.
+    pub async fn consumer_pool(&self) -> Pool {
+        connect(&format!("{} options='-c role=queen_consumer'", self.url)).await
+    }
 }
 
 pub fn url(cluster: &Cluster, database: &str) -> String {
@@ -61,9 +66,14 @@ impl Log {
         self.0.lock().unwrap().push((job.n, context.attempt()));
     }
 
+    /// Returns the entries in the order in which they were added.
+    pub fn entries(&self) -> Vec<(u32, u32)> {
+        self.0.lock().unwrap().clone()
+    }
+
     /// Returns the entries, sorted.
     pub fn sorted(&self) -> Vec<(u32, u32)> {
-        let mut entries = self.0.lock().unwrap().clone();
+        let mut entries = self.entries();
         entries.sort();
         entries
     }

@@ -60,7 +60,8 @@ pub(crate) struct Take<'a> {
     pub places: usize,
     pub lease: Duration,
     /// Whether each message gets a lease of its own. Otherwise, a transaction that completes a message makes the other
-    /// messages of its lease wait.
+    /// messages of its lease wait. In an ordered partition, it even completes the earlier ones, so this must be true
+    /// unless [`Backend::declare`] has succeeded for the queue.
     pub has_own_leases: bool,
 }
 

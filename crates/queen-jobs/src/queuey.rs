@@ -25,11 +25,12 @@ use crate::backend::{Database, Delivered, MessageKey, QueueSetup, Settling, Take
 use crate::enqueue::Statement;
 use crate::envelope::{Envelope as Parsed, Origin};
 use crate::policy::{Death, Outcome, Settlement, settle};
+use crate::worker::warn_of_unchecked_queues;
 use async_trait::async_trait;
 use futures_util::stream;
 use queuey::{Backend, Delivery, DeliveryStream, Envelope, Error, QueueConfig, Result};
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -50,21 +51,28 @@ pub struct QueenBackend {
     connect: Box<dyn Fn() -> Database + Send + Sync>,
     /// Stores jobs. Uses the connections of the pool.
     producer: Database,
+    /// The queues that `declare` has found to be parallel.
+    parallel_queues: Mutex<HashSet<String>>,
     is_closed: watch::Sender<bool>,
 }
 
 /// The leases of jobs that are not settled, by message id.
 type Leases = Arc<Mutex<HashMap<Uuid, Uuid>>>;
 
-fn lock(leases: &Leases) -> MutexGuard<'_, HashMap<Uuid, Uuid>> {
-    leases.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl QueenBackend {
     /// Returns a backend on a connection pool or on a [`MemoryBackend`](crate::MemoryBackend).
     pub fn new(pool: impl Clone + Into<Database> + Send + Sync + 'static) -> Self {
         let producer = pool.clone().into();
-        Self { connect: Box::new(move || pool.clone().into()), producer, is_closed: watch::channel(false).0 }
+        Self {
+            connect: Box::new(move || pool.clone().into()),
+            producer,
+            parallel_queues: Mutex::default(),
+            is_closed: watch::channel(false).0,
+        }
     }
 }
 
@@ -76,8 +84,9 @@ impl Backend for QueenBackend {
             let max_deliveries = queue.retry.max_attempts.max(5).saturating_mul(3);
             let setup = QueueSetup { queue: queue.name.clone(), max_deliveries, dead_letter_to: None };
             match database.0.declare(&setup).await {
+                Ok(()) => drop(lock(&self.parallel_queues).insert(setup.queue)),
                 Err(error) if error.is_permission_denied() => {}
-                result => result.map_err(Error::backend)?,
+                Err(error) => return Err(Error::backend(error)),
             }
         }
         Ok(())
@@ -109,10 +118,15 @@ impl Backend for QueenBackend {
         let (sender, receiver) = mpsc::channel(1);
         let leases = Leases::default();
         let database = (self.connect)();
+        let may_be_ordered = !lock(&self.parallel_queues).contains(&queue.name);
+        if may_be_ordered {
+            warn_of_unchecked_queues(std::slice::from_ref(&queue.name));
+        }
         let consumer = Consumer {
             database: database.share(),
             leases: leases.clone(),
             queue: queue.name.clone(),
+            has_own_leases: may_be_ordered,
             places: Arc::new(Semaphore::new(prefetch)),
         };
         let mut is_closed = self.is_closed.subscribe();
@@ -138,6 +152,7 @@ struct Consumer {
     database: Database,
     leases: Leases,
     queue: String,
+    has_own_leases: bool,
     /// A permit for each job that may be taken and not settled.
     places: Arc<Semaphore>,
 }
@@ -153,8 +168,13 @@ impl Consumer {
             while let Ok(permit) = self.places.clone().try_acquire_owned() {
                 permits.push(permit);
             }
-            let request =
-                Take { queue: &self.queue, group: GROUP, places: permits.len(), lease: LEASE, has_own_leases: false };
+            let request = Take {
+                queue: &self.queue,
+                group: GROUP,
+                places: permits.len(),
+                lease: LEASE,
+                has_own_leases: self.has_own_leases,
+            };
             let messages = match self.database.0.take(&request).await {
                 Ok(messages) => messages,
                 Err(error) => {

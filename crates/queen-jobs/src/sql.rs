@@ -86,19 +86,38 @@ SELECT a.index::text
 const COMPLETE_LEASES: &str =
     "SELECT l.id FROM json_array_elements_text($1::json -> 'leases') l (id) WHERE queen.ack_lease(l.id::uuid) = 0";
 
-/// Takes messages from any partitions of the queue. If each message needs a lease of its own, calls `pop` once for each
-/// message. PostgreSQL would call it only once if its arguments were constant.
-const TAKE: &str = "\
+/// Turns the result `m` of `pop` into a [`Message`].
+const MESSAGE: &str = "\
 SELECT json_build_object(
            'offset', m.\"offset\", 'message_id', m.message_id, 'partition_id', m.partition_id, 'transaction_id', m.transaction_id,
            'lease', m.lease_id, 'queue', m.queue, 'body', m.payload_text::json, 'headers', m.headers,
            'failures', m.failures, 'deferrals', m.deferrals, 'deliveries', m.delivery_attempt,
            'stored_at_ms', (date_part('epoch', m.created_at) * 1000)::bigint,
-           'now_ms', (date_part('epoch', clock_timestamp()) * 1000)::bigint)::text
-  FROM generate_series(1, ($1::json ->> 'calls')::int) n,
-       queen.pop($1::json ->> 'queue', $1::json ->> 'group', batch => ($1::json ->> 'batch')::int + n * 0,
-                 max_partitions => 0, lease_seconds => ($1::json ->> 'lease')::int, subscription_mode => 'all',
-                 jsonb_payload => false) m";
+           'now_ms', (date_part('epoch', clock_timestamp()) * 1000)::bigint)::text";
+
+/// Returns the statement that takes messages from any partitions of the queue.
+fn take_statement(request: &Take<'_>) -> String {
+    let places = "($1::json ->> 'places')::int";
+    let pop = |batch: &str| {
+        format!(
+            "queen.pop($1::json ->> 'queue', $1::json ->> 'group', batch => {batch}, max_partitions => 0,
+                       lease_seconds => ($1::json ->> 'lease')::int, subscription_mode => 'all', jsonb_payload => false)"
+        )
+    };
+    if !request.has_own_leases {
+        return format!("{MESSAGE} FROM {} m", pop(places));
+    }
+    // Stops at the first empty pop. PostgreSQL could reuse the result of `pop` if its arguments were constant. LIMIT keeps
+    // the estimated cost below the threshold of JIT compilation.
+    let (first, next) = (pop("1"), pop("1 + n * 0"));
+    format!(
+        "WITH RECURSIVE m AS (
+             (SELECT 1 AS n, * FROM {first} LIMIT 1)
+             UNION ALL
+             SELECT n + 1, one.* FROM m, LATERAL (SELECT * FROM {next} LIMIT 1) one WHERE n < {places})
+         {MESSAGE} FROM m"
+    )
+}
 
 const RENEW: &str = "\
 SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'first', r.first_offset,
@@ -158,7 +177,7 @@ impl Statement {
     }
 }
 
-/// A row of [`TAKE`].
+/// A row of [`take_statement`].
 #[derive(Deserialize)]
 struct Message {
     offset: i64,
@@ -232,12 +251,11 @@ fn broken(error: serde_json::Error) -> Error {
 impl<D: Driver> Backend for D {
     fn take<'a>(&'a self, request: &'a Take<'a>) -> BoxFuture<'a, Result<Vec<Delivered>, Error>> {
         Box::pin(async move {
-            let (calls, batch) = if request.has_own_leases { (request.places, 1) } else { (1, request.places) };
             let argument = json!({
-                "group": request.group, "queue": request.queue, "calls": calls, "batch": batch,
+                "group": request.group, "queue": request.queue, "places": request.places,
                 "lease": request.lease.as_secs(),
             });
-            let rows = self.query(Line::Taking, TAKE, &argument.to_string()).await?;
+            let rows = self.query(Line::Taking, &take_statement(request), &argument.to_string()).await?;
             rows.iter().map(|row| Ok(serde_json::from_str::<Message>(row).map_err(broken)?.into())).collect()
         })
     }

@@ -45,8 +45,9 @@ pub struct Worker {
     /// The first mistake in the configuration.
     mistake: Option<String>,
     cron: Vec<cron::Entry>,
-    /// Whether a handler has completed a job in its own transaction.
-    has_own_transactions: AtomicBool,
+    /// Whether each job gets a lease of its own, because a queue may be ordered, or because a handler has completed a
+    /// job in its own transaction.
+    has_own_leases: AtomicBool,
     stats: Stats,
     on_attempt: Vec<AttemptHook>,
     on_dead_letter: Option<DeadLetterHook>,
@@ -110,7 +111,7 @@ impl Worker {
             states: States::default(),
             mistake: None,
             cron: Vec::new(),
-            has_own_transactions: AtomicBool::new(false),
+            has_own_leases: AtomicBool::new(false),
             stats: Stats::default(),
             on_attempt: Vec::new(),
             on_dead_letter: None,
@@ -267,11 +268,12 @@ impl Worker {
     ///
     /// # Errors
     /// Returns an error if the worker is configured wrongly, or if it cannot set up its queues when it starts.
-    pub async fn run_until<S: Future>(self, database: impl Into<Database>, stop: S) -> Result<(), Error> {
+    pub async fn run_until<S: Future>(mut self, database: impl Into<Database>, stop: S) -> Result<(), Error> {
         let database = database.into();
         match declare(database.share(), &self).await {
             Err(error) if error.is_permission_denied() => {
-                tracing::info!("the worker may not set up its queues, so it uses them as they are");
+                warn_of_unchecked_queues(&self.all_queues());
+                self.has_own_leases = AtomicBool::new(true);
             }
             result => result?,
         }
@@ -316,6 +318,16 @@ impl Worker {
 /// the order of its jobs.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     declare_on(&*database.into().0, worker).await
+}
+
+/// Tells the operator that a worker does not know whether these queues are parallel.
+pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
+    tracing::warn!(
+        "without the role queen_admin, the worker cannot set up or check its queues ({}). It takes each job with a \
+         lease of its own, so ordered partitions keep their order. Deadlines and the limit of deliveries apply only if \
+         `declare` has set up the queues",
+        queues.join(", ")
+    );
 }
 
 async fn declare_on(broker: &dyn Backend, worker: &Worker) -> Result<(), Error> {

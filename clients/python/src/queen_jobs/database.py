@@ -21,15 +21,26 @@ COMPLETE = "SELECT success AND NOT noop FROM queen.ack(%s, %s, lease_id => %s)"
 
 FIRST_TIME = "SELECT queen.process_once(%s, %s)"
 
-# The first argument is the number of calls of `pop`. If each message needs a lease of its own, there is one call for
-# each message. PostgreSQL would call `pop` only once if its arguments were constant.
-TAKE = """
+_MESSAGE = """
 SELECT message_id, partition_id, "offset", transaction_id, lease_id, queue, payload_text, headers, failures, deferrals,
        delivery_attempt, (date_part('epoch', created_at) * 1000)::bigint,
-       (date_part('epoch', clock_timestamp()) * 1000)::bigint
-  FROM generate_series(1, %s) n,
-       queen.pop(%s, %s, batch => %s + n * 0, max_partitions => 0, lease_seconds => %s, subscription_mode => 'all',
-                 jsonb_payload => false)"""
+       (date_part('epoch', clock_timestamp()) * 1000)::bigint"""
+
+_POP_ARGUMENTS = """
+%(queue)s, %(group)s, max_partitions => 0, lease_seconds => %(lease)s, subscription_mode => 'all',
+jsonb_payload => false"""
+
+TAKE = f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, batch => %(places)s)"
+
+# Takes each message with a lease of its own, and stops at the first empty pop. PostgreSQL could reuse the result of
+# `pop` if its arguments were constant. LIMIT keeps the estimated cost below the threshold of JIT compilation.
+TAKE_ONE_BY_ONE = f"""
+WITH RECURSIVE taken AS (
+    (SELECT 1 AS n, * FROM queen.pop({_POP_ARGUMENTS}, batch => 1) LIMIT 1)
+    UNION ALL
+    SELECT n + 1, one.* FROM taken, LATERAL (SELECT * FROM queen.pop({_POP_ARGUMENTS}, batch => 1 + n * 0) LIMIT 1) one
+     WHERE n < %(places)s)
+{_MESSAGE} FROM taken"""
 
 SETTLE = "SELECT index FROM queen.ack_batch(%s, %s) WHERE NOT success"
 

@@ -21,7 +21,7 @@ from psycopg.types.json import Json
 
 from .call import call
 from .context import Context, current, read_job
-from .database import RELEASE, RENEW, SETTLE, TAKE, WAIT, Message, WorkerConnection
+from .database import RELEASE, RENEW, SETTLE, TAKE, TAKE_ONE_BY_ONE, WAIT, Message, WorkerConnection
 from .policy import COMPLETED_BY_FUNCTION, MALFORMED, Settlement, no_handler, settle, undecodable
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class Held:
 class Loop:
     """A running worker."""
 
-    def __init__(self, worker: "Worker", database: str) -> None:
+    def __init__(self, worker: "Worker", database: str, *, has_own_leases: bool = False) -> None:
         self.worker = worker
         self.taking, self.settling = WorkerConnection(database), WorkerConnection(database)
         self.held: dict[UUID, Held] = {}
@@ -75,9 +75,10 @@ class Loop:
         self.is_stopping = False
         self.waiting: asyncio.Task[None] | None = None
         self.suspect: UUID | None = None
-        self.has_own_leases = False
-        """Whether each message gets a lease of its own, because a function has completed its job. Otherwise, the
-        transaction of such a function makes the other messages of its lease wait."""
+        self.has_own_leases = has_own_leases
+        """Whether each message gets a lease of its own. This is needed if a partition may be ordered, where completing
+        a job also completes the earlier jobs of its lease. It is also needed once a function has completed its job,
+        because the transaction of such a function makes the other messages of its lease wait."""
 
     async def run(self, stop: Awaitable[object]) -> None:
         """Run jobs until `stop` is done."""
@@ -144,12 +145,12 @@ class Loop:
     async def take(self, places: int) -> list[Message]:
         """Take at most this many messages, from the first queues that have any."""
         messages: list[Message] = []
+        sql = TAKE_ONE_BY_ONE if self.has_own_leases else TAKE
         for queue in self.worker.queues:
             free = places - len(messages)
-            calls, batch = (free, 1) if self.has_own_leases else (1, free)
-            arguments = (calls, queue, self.worker.group, batch, self.worker.lease)
+            arguments = {"queue": queue, "group": self.worker.group, "lease": self.worker.lease, "places": free}
             try:
-                messages += [Message(*row) for row in await self.taking.fetch(TAKE, arguments)]
+                messages += [Message(*row) for row in await self.taking.fetch(sql, arguments)]
             except psycopg.Error as error:
                 logger.warning("cannot read the queue `%s`: %s", queue, error)
             if len(messages) >= places:

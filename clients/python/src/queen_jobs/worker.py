@@ -3,7 +3,6 @@
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from typing import Any
 
 from psycopg.errors import InsufficientPrivilege
@@ -12,7 +11,7 @@ from psycopg.types.json import Jsonb
 from .context import Context
 from .database import DECLARE, WorkerConnection
 from .job import Job
-from .loop import Loop
+from .loop import Loop, logger
 
 
 class Worker:
@@ -79,17 +78,26 @@ class Worker:
         """Run jobs until `stop` is done, in an event loop of yours. Otherwise as `run`."""
         stopped = asyncio.ensure_future(stop)
         try:
-            with suppress(InsufficientPrivilege):
+            may_be_ordered = False
+            try:
                 await self.declare(database)
-            await Loop(self, database).run(stopped)
+            except InsufficientPrivilege:
+                may_be_ordered = True
+                logger.warning(
+                    "without the role queen_admin, the worker cannot set up or check its queues (%s). It takes each "
+                    "job with a lease of its own, so ordered partitions keep their order. Deadlines and the limit of "
+                    "deliveries apply only if Worker.declare has set up the queues",
+                    ", ".join(self.queues),
+                )
+            await Loop(self, database, has_own_leases=may_be_ordered).run(stopped)
         finally:
             stopped.cancel()
 
     async def declare(self, database: str) -> None:
         """Create the queues, and set their options. Queues that a worker has set up before keep their options.
 
-        A worker does this when it starts. If its login lacks the role `queen_admin`, it uses the queues as they are, so
-        call this when you deploy.
+        A worker does this when it starts. If its login lacks the role `queen_admin`, it logs a warning and uses the
+        queues as they are, so call this when you deploy.
         """
         # A job that always kills its worker must end as a dead letter, but a job that was unlucky twice must not.
         attempts = max(job.retry.attempts for job in self.jobs.values())

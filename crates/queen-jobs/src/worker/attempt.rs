@@ -104,7 +104,7 @@ impl Shared {
                 .unwrap_or_else(|_| Ok(failed(format!("the attempt took longer than {timeout:?}")))),
         };
         if context.is_completed() {
-            self.worker.has_own_transactions.store(true, Relaxed);
+            self.worker.has_own_leases.store(true, Relaxed);
         }
         result.unwrap_or_else(|panic| failed(panic_text(&*panic)))
     }

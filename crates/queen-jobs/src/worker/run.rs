@@ -141,7 +141,7 @@ pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, stop:
 /// Takes at most `places` messages, from the first queues that have any.
 async fn take(broker: &dyn Backend, worker: &Worker, queues: &[String], places: usize) -> Vec<Delivered> {
     let Worker { group, lease, .. } = worker;
-    let has_own_leases = worker.has_own_transactions.load(Relaxed);
+    let has_own_leases = worker.has_own_leases.load(Relaxed);
     let mut messages = Vec::new();
     for queue in queues {
         let request = Take { queue, group, places: places - messages.len(), lease: *lease, has_own_leases };
