@@ -44,7 +44,10 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
 /// Returns the script that leads from a release of `queen_shards` to `current`: the statements that have changed.
 pub fn of_shards(release: &Release, current: &Release) -> Result<String> {
     let (old, new) = (split(&release.script), split(&current.script));
-    let step = step::between(&old, &new, "");
+    // Views are replaced in place. PostgreSQL refuses this if their columns do not fit.
+    let mut without_views = split(&release.script);
+    without_views.retain(|s| s.name_after(step::VIEW).is_none());
+    let step = step::between(&without_views, &new, "");
     let is_changed = |s: &&Statement| old.iter().all(|before| before.words != s.words);
     ensure!(
         step.is_empty() && !new.iter().filter(is_changed).any(step::covers),

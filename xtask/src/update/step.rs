@@ -6,7 +6,7 @@ pub const ROUTINE: &[&str] = &["CREATE FUNCTION", "CREATE PROCEDURE"];
 pub const TABLE: &[&str] = &["CREATE TABLE"];
 const TABLE_OR_TYPE: &[&str] = &["CREATE TABLE", "CREATE TYPE"];
 const INDEX: &[&str] = &["CREATE INDEX", "CREATE UNIQUE INDEX"];
-const VIEW: &[&str] = &["CREATE VIEW"];
+pub const VIEW: &[&str] = &["CREATE VIEW"];
 const TRIGGER: &[&str] = &["CREATE TRIGGER"];
 const ROW_CHANGE: &[&str] = &["INSERT INTO", "DELETE FROM"];
 
