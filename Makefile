@@ -110,7 +110,7 @@ prerequisites:
 	@scripts/prerequisites.sh
 
 test-prerequisites:
-	@scripts/prerequisites.sh python chromium node pgbouncer plproxy
+	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool
 	@$(MAKE) --silent console-packages python-packages
 
 assert-prerequisites:

@@ -18,6 +18,7 @@ mod maintenance;
 mod memory_limits;
 mod messages;
 mod pop;
+mod prometheus;
 mod push;
 mod raw;
 mod redaction;

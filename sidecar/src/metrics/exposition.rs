@@ -32,14 +32,16 @@ impl Exposition {
     }
 
     /// Writes metrics that an SQL query has returned: a list of `{"name", "help", "values": [[labels, value], …]}`.
+    /// Leaves out labels and values that are NULL, because Prometheus refuses a whole response for one invalid line.
     pub fn query_result(&mut self, metrics: &[Value]) {
         fn text(value: &Value) -> &str {
             value.as_str().unwrap_or_default()
         }
         for metric in metrics {
             let mut written = self.metric(text(&metric["name"]), text(&metric["help"]));
-            for value in rows(metric, "values") {
-                let labels = value[0].as_array().into_iter().flatten().map(|label| (text(&label[0]), text(&label[1])));
+            for value in rows(metric, "values").iter().filter(|value| !value[1].is_null()) {
+                let labels = value[0].as_array().into_iter().flatten().filter(|label| !label.is_null());
+                let labels = labels.map(|label| (text(&label[0]), text(&label[1])));
                 written.value(&labels.collect::<Vec<_>>(), &value[1]);
             }
         }
@@ -94,6 +96,14 @@ mod tests {
             "# HELP queen_a_total A.\n# TYPE queen_a_total counter\nqueen_a_total 3\n\
              # HELP queen_b B.\n# TYPE queen_b gauge\nqueen_b{queue=\"a\\\"b\\\\c\\nd\",op=\"push\"} 1.5\n"
         );
+    }
+
+    #[test]
+    fn null_labels_and_null_values_of_a_query_are_left_out() {
+        let mut text = Exposition::default();
+        let values = serde_json::json!([[[["queue", "a"], null], 1], [[["queue", "b"]], null]]);
+        text.query_result(&[serde_json::json!({ "name": "queen_a", "help": "A.", "values": values })]);
+        assert_eq!(text.finish(), "# HELP queen_a A.\n# TYPE queen_a gauge\nqueen_a{queue=\"a\"} 1\n");
     }
 
     #[test]

@@ -1,0 +1,92 @@
+//! Prometheus's own `promtool` accepts the sidecar's metrics and the alert rules.
+
+use crate::sidecar;
+use queen_tests::sidecar::{Method, Sidecar, json};
+use std::collections::HashSet;
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
+
+/// The exit status with which `promtool` says that it has read the metrics, but dislikes their style.
+const LINT_STATUS: i32 = 3;
+/// What `promtool` dislikes about released names, which dashboards depend on.
+const ACCEPTED_LINT: [&str; 2] = [r#"use base unit "seconds" instead of"#, "should not contain abbreviated units"];
+
+fn promtool(arguments: &[&str], input: &str) -> Output {
+    let mut process = Command::new("promtool")
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("promtool is missing: run `scripts/prerequisites.sh promtool`");
+    // promtool stops reading at an invalid line, and then its exit status reports the failure.
+    _ = process.stdin.take().unwrap().write_all(input.as_bytes());
+    process.wait_with_output().unwrap()
+}
+
+/// Returns the metrics of a route, after checking that Prometheus accepts them.
+pub async fn scrape(http: &Sidecar, path: &str, accept: &str) -> String {
+    let response = http.send(http.request(Method::GET, path).header("accept", accept)).await;
+    assert_eq!(response.status, 200, "{}", response.text);
+    assert_eq!(response.headers["content-type"], "text/plain; version=0.0.4; charset=utf-8");
+    let checked = promtool(&["check", "metrics"], &response.text);
+    let report = String::from_utf8_lossy(&checked.stderr);
+    assert!(matches!(checked.status.code(), Some(0 | LINT_STATUS)), "{path}: {report}\n{}", response.text);
+    assert!(report.lines().all(|line| ACCEPTED_LINT.iter().any(|lint| line.contains(lint))), "{report}");
+    // promtool overlooks a repeated series, of which Prometheus drops one value.
+    let mut series = HashSet::new();
+    for line in response.text.lines().filter(|line| !line.starts_with('#')) {
+        assert!(series.insert(line.rsplit_once(' ').unwrap().0), "repeated: {line}");
+    }
+    response.text
+}
+
+#[tokio::test]
+async fn prometheus_accepts_the_metrics_of_a_broker_with_data() {
+    let http = sidecar().await;
+    scrape(&http, "/metrics/prometheus", "*/*").await;
+    let sql = http.sql().await;
+    let owned = json!({"owner": "a \"team\"\\", "runbook": "https://example.com/?a=b", "deadLetterPayload": "redact"});
+    http.configure("orders", &owned).await;
+    http.configure("without messages", &json!({})).await;
+    http.push("without groups", &[json!(1)]).await;
+    for name in ["orders", r#"a"b\c\n"#, "{x=\"y\"}, # 1", "größe/日本 🐝"] {
+        http.push(name, &[json!(1), json!(2)]).await;
+        let dead_letter = "WITH m AS MATERIALIZED (SELECT * FROM queen.pop($1, $1, subscription_mode => 'all')) \
+             SELECT (queen.ack(m.partition_id, m.transaction_id, 'dlq', $1, m.lease_id, E'a \"b\"\\nc')).success FROM m";
+        assert!(sql.query_one(dead_letter, &[&name]).await.unwrap().get::<_, bool>(0));
+    }
+    assert_eq!(http.pop("orders", "").await.len(), 2);
+    // A sidecar that has not cached the counts of the empty broker.
+    let database: String = sql.query_one("SELECT current_database()::text", &[]).await.unwrap().get(0);
+    let http = Sidecar::start(queen_tests::shared_cluster(), &database);
+    http.push("orders", &[json!(3)]).await;
+    let as_prometheus = "application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
+    for (path, accept) in [("/metrics/prometheus", "*/*"), ("/metrics", as_prometheus), ("/metrics", "text/plain")] {
+        let expected = [
+            "queen_queue_groups{queue=\"without groups\"} 0\n",
+            r#"queen_group_pending{queue="a\"b\\c\\n",group="a\"b\\c\\n"} 1"#,
+            "queen_dlq_pending{queue=\"größe/日本 🐝\",group=\"größe/日本 🐝\"} 1\n",
+            "queen_dlq_fingerprint{queue=\"orders\",",
+            "queen_dlq_queue_info{queue=\"orders\",",
+        ];
+        scrape_until(&http, path, accept, &expected).await;
+    }
+}
+
+/// Scrapes until the metrics contain all `expected` texts. A scrape leaves out what the database is slow to answer.
+pub async fn scrape_until(http: &Sidecar, path: &str, accept: &str, expected: &[&str]) -> String {
+    let began = std::time::Instant::now();
+    loop {
+        let text = scrape(http, path, accept).await;
+        let Some(missing) = expected.iter().find(|part| !text.contains(**part)) else { return text };
+        assert!(began.elapsed().as_secs() < 30, "{missing} is missing in:\n{text}");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+}
+
+#[test]
+fn prometheus_accepts_the_alert_rules() {
+    let checked = promtool(&["check", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/../monitoring/alerts.yml")], "");
+    assert!(checked.status.success(), "{checked:?}");
+}
