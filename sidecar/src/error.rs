@@ -83,6 +83,10 @@ pub enum CallError {
     /// The connection to PostgreSQL was lost during a statement, which may or may not have committed.
     #[error("the connection to the database was lost during the call; it is unknown whether it had an effect")]
     Lost,
+    /// The versions of the extension's library, its catalog and the sidecar do not fit, so nothing was changed. The text
+    /// names the versions and the remedy.
+    #[error("{0}")]
+    WrongVersion(String),
     /// PostgreSQL has reported an error, and has changed nothing.
     #[error("{message}")]
     Refused { state: String, message: String },
@@ -97,7 +101,7 @@ impl CallError {
     pub fn status(&self) -> StatusCode {
         let state = match self {
             CallError::Refused { state, .. } => state,
-            CallError::NoMemory => return StatusCode::SERVICE_UNAVAILABLE,
+            CallError::NoMemory | CallError::WrongVersion(_) => return StatusCode::SERVICE_UNAVAILABLE,
             CallError::TooLarge { .. } => return StatusCode::BAD_REQUEST,
             CallError::NoConnection | CallError::Lost => return StatusCode::INTERNAL_SERVER_ERROR,
         };

@@ -18,7 +18,7 @@ async fn failing_push(http: &Sidecar) -> Value {
 }
 
 /// Waits until the log has a line with all these words, and returns how many such lines it has.
-async fn wait_for_log(http: &Sidecar, words: &[&str]) -> usize {
+pub async fn wait_for_log(http: &Sidecar, words: &[&str]) -> usize {
     let began = Instant::now();
     loop {
         let lines = http.log().lines().filter(|line| words.iter().all(|word| line.contains(word))).count();

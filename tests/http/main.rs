@@ -31,6 +31,7 @@ mod tls;
 mod transaction;
 mod vectors;
 mod vectors_operate;
+mod versions;
 
 use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Sidecar, Value};

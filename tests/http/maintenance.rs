@@ -6,7 +6,7 @@ use queen_tests::sidecar::{Method, Sidecar, Value, json};
 use queen_tests::{Cluster, shared_cluster};
 use std::time::{Duration, Instant};
 
-async fn set_push_maintenance(http: &Sidecar, on: bool) {
+pub async fn set_push_maintenance(http: &Sidecar, on: bool) {
     let response = http.post("/api/v1/system/maintenance", &json!({ "enabled": on })).await.expect(200);
     assert_eq!(response["maintenanceMode"], on);
 }
@@ -17,7 +17,7 @@ async fn push(http: &Sidecar, n: i64) -> Value {
 }
 
 /// Pops until `count` messages have arrived, and returns their payloads.
-async fn pop_until(http: &Sidecar, count: usize) -> Vec<i64> {
+pub async fn pop_until(http: &Sidecar, count: usize) -> Vec<i64> {
     let began = Instant::now();
     let mut numbers: Vec<i64> = Vec::new();
     while numbers.len() < count {

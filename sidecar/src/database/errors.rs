@@ -21,7 +21,10 @@ impl From<tokio_postgres::Error> for CallError {
             // A sharded database raises these SQLSTATEs if it cannot reach a shard, or loses the connection to it.
             Some(db) if db.code().code() == "08001" => CallError::NoConnection,
             Some(db) if db.code().code() == "08006" => CallError::Lost,
-            Some(db) => CallError::Refused { state: db.code().code().to_owned(), message: message(db) },
+            Some(db) => match super::versions::requested_update(db) {
+                Some(text) => CallError::WrongVersion(text),
+                None => CallError::Refused { state: db.code().code().to_owned(), message: message(db) },
+            },
             None => CallError::Lost,
         }
     }
@@ -80,7 +83,7 @@ pub fn describe_pool(error: &PoolError) -> String {
 #[derive(Debug)]
 pub struct ProblemLog {
     address: String,
-    logged: Mutex<HashMap<(&'static str, String), Instant>>,
+    logged: Mutex<HashMap<(String, String), Instant>>,
 }
 
 impl ProblemLog {
@@ -88,18 +91,19 @@ impl ProblemLog {
         ProblemLog { address, logged: Mutex::default() }
     }
 
-    pub fn warn(&self, problem: &'static str, cause: Option<String>) {
+    pub fn warn(&self, problem: &str, cause: Option<String>) {
         if self.is_due(problem, cause.as_deref().unwrap_or_default(), Instant::now()) {
             tracing::warn!(database = self.address, error = cause, "{problem}");
         }
     }
 
-    fn is_due(&self, problem: &'static str, cause: &str, now: Instant) -> bool {
+    fn is_due(&self, problem: &str, cause: &str, now: Instant) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, last| now.duration_since(*last) < LOG_INTERVAL);
-        let is_due = logged.len() < MAX_REMEMBERED_PROBLEMS && !logged.contains_key(&(problem, cause.to_owned()));
+        let key = (problem.to_owned(), cause.to_owned());
+        let is_due = logged.len() < MAX_REMEMBERED_PROBLEMS && !logged.contains_key(&key);
         if is_due {
-            logged.insert((problem, cause.to_owned()), now);
+            logged.insert(key, now);
         }
         is_due
     }

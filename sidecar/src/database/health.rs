@@ -17,7 +17,7 @@ pub struct DatabaseHealth {
     pub is_connected: bool,
     pub extension: Option<String>,
     /// Explains why the database is reachable but unusable, and how to fix it.
-    pub problem: Option<&'static str>,
+    pub problem: Option<String>,
 }
 
 impl DatabaseHealth {
@@ -35,6 +35,6 @@ impl DatabaseHealth {
             (.., false) => Some(READ_ONLY),
             _ => None,
         };
-        Ok(DatabaseHealth { is_connected: true, extension, problem })
+        Ok(DatabaseHealth { is_connected: true, extension, problem: problem.map(str::to_owned) })
     }
 }

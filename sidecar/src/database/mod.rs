@@ -11,6 +11,7 @@ mod health;
 mod param;
 mod target;
 mod tls;
+mod versions;
 
 pub use health::DatabaseHealth;
 pub use param::{SqlParam, typed};
@@ -241,6 +242,14 @@ impl Database {
             }
             (result, was_cancelled)
         };
+        let mismatch = match (&result, &active.connection) {
+            (Err(error), Some(connection))
+                if !was_cancelled && error.as_db_error().is_some_and(versions::may_explain) =>
+            {
+                versions::mismatch(connection).await
+            }
+            _ => None,
+        };
         let must_close = was_cancelled
             || match &result {
                 Ok(row) => row.as_ref().is_some_and(|row| row.raw_size_bytes() > MAX_KEPT_BYTES),
@@ -253,6 +262,9 @@ impl Database {
         {
             drop(Object::take(connection));
         }
+        if let Some(mismatch) = mismatch {
+            return Err(CallError::WrongVersion(mismatch));
+        }
         match result {
             // PostgreSQL reports success for a commit that was cancelled while waiting for a synchronous standby. A
             // failover can undo a commit that the synchronous standby has not confirmed.
@@ -262,7 +274,18 @@ impl Database {
         }
     }
 
+    /// Runs a call, and prepares its statement anew if an update of the extension has made it stale.
     async fn execute(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, Error> {
+        match self.execute_once(connection, call).await {
+            Err(error) if error.as_db_error().is_some_and(versions::is_stale_statement) => {
+                connection.statement_cache.clear();
+                self.execute_once(connection, call).await
+            }
+            result => result,
+        }
+    }
+
+    async fn execute_once(&self, connection: &Object, call: &Call<'_>) -> Result<Option<Row>, Error> {
         let query = match call.kind {
             CallKind::Frequent | CallKind::Ordinary => self.prepare(connection, call.sql, call.params).await?,
             CallKind::Expensive => Query::Text(call.sql),
@@ -301,16 +324,19 @@ impl Database {
         let check = async {
             let connection = self.try_connection(Instant::now() + CONNECT_TIMEOUT).await.ok()?;
             let row = connection.query_typed_one(health::QUERY, &[]).await.ok()?;
-            let health = DatabaseHealth::from_row(&row).ok()?;
+            let mut health = DatabaseHealth::from_row(&row).ok()?;
             self.may_be_router.store(row.try_get(4).ok()?, Relaxed);
-            if health.problem == Some(health::READ_ONLY) {
+            if health.problem.is_none() {
+                health.problem = versions::mismatch(&connection).await;
+            }
+            if health.problem.as_deref() == Some(health::READ_ONLY) {
                 // Close the connection to a read-only server, because the next connection may reach the primary.
                 drop(Object::take(connection));
             }
             Some(health)
         };
         let health = timeout(CONNECT_TIMEOUT, check).await.ok().flatten().unwrap_or_default();
-        if let Some(problem) = health.problem {
+        if let Some(problem) = &health.problem {
             self.problems.warn(problem, None);
         }
         health

@@ -73,7 +73,11 @@ impl From<tokio_postgres::Error> for Failure {
         }
         let hint = db.hint().map(|hint| format!("\nhint: {hint}")).unwrap_or_default();
         let hint = COMMANDS.iter().fold(hint, |hint, (sql, command)| hint.replace(sql, command));
-        let mut failure = Failure::from(CallError::from(error));
+        let mut failure = match CallError::from(error) {
+            // This text already ends with the hint.
+            CallError::WrongVersion(text) => return Failure::failed(text),
+            error => Failure::from(error),
+        };
         failure.text.push_str(&hint);
         failure
     }

@@ -19,7 +19,7 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
             context.app.metrics.transacted(context.caller.tenant);
             Ok(json(StatusCode::OK, result))
         }
-        Err(error @ CallError::Refused { .. }) => {
+        Err(error @ (CallError::Refused { .. } | CallError::WrongVersion(_))) => {
             let body = serde_json::json!({
                 "transactionId": Uuid::now_v7(),
                 "success": false,

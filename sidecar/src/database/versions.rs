@@ -1,0 +1,76 @@
+//! Detects that the database's extension must be updated before it can serve this sidecar.
+
+use tokio_postgres::Client;
+use tokio_postgres::error::{DbError, SqlState};
+
+const UPDATE_COMMAND: &str = "ALTER EXTENSION queen UPDATE";
+const SIDECAR_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Calls a C function that every release has. The library refuses the call if the catalog has another version.
+const CALL_LIBRARY: &str = "SELECT queen.current_tenant()";
+const EXTENSION_VERSION: &str = "SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen'";
+
+/// Returns what to do if the library and the catalog have different versions, or if the extension is older than this
+/// sidecar. Returns `None` if the versions fit or cannot be read.
+pub async fn mismatch(client: &Client) -> Option<String> {
+    if let Err(error) = client.simple_query(CALL_LIBRARY).await
+        && let Some(refusal) = error.as_db_error().filter(|error| is_refusal(error))
+    {
+        return Some(with_hint(refusal));
+    }
+    let extension: String = client.query_typed_one(EXTENSION_VERSION, &[]).await.ok()?.try_get(0).ok()?;
+    is_older(&extension, SIDECAR_VERSION).then(|| {
+        format!(
+            "this sidecar has version {SIDECAR_VERSION}, but the database's extension queen has version {extension}: \
+             install the extension's new files, restart PostgreSQL, and run {UPDATE_COMMAND}"
+        )
+    })
+}
+
+/// Returns the message and the hint of an error with which the library asks for an update.
+pub fn requested_update(error: &DbError) -> Option<String> {
+    is_refusal(error).then(|| with_hint(error)).filter(|text| text.contains(UPDATE_COMMAND))
+}
+
+/// Returns whether a [`mismatch`] can be the cause of an error. PostgreSQL reports missing functions, columns and
+/// grants (class 42) before it calls the library, and a library without the version check fails with internal errors.
+pub fn may_explain(error: &DbError) -> bool {
+    is_refusal(error) || ["42", "XX"].iter().any(|class| error.code().code().starts_with(class))
+}
+
+/// Returns whether an update of the extension has changed the result type of a prepared statement.
+pub fn is_stale_statement(error: &DbError) -> bool {
+    *error.code() == SqlState::FEATURE_NOT_SUPPORTED && error.routine() == Some("RevalidateCachedQuery")
+}
+
+fn is_refusal(error: &DbError) -> bool {
+    *error.code() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+}
+
+fn with_hint(error: &DbError) -> String {
+    match error.hint() {
+        Some(hint) => format!("{}. {hint}", error.message()),
+        None => error.message().to_owned(),
+    }
+}
+
+/// Compares the numbers of two versions, without a suffix such as `-rc1`.
+fn is_older(version: &str, other: &str) -> bool {
+    let numbers = |version: &str| -> Option<Vec<u64>> {
+        version.split(['-', '+']).next()?.split('.').map(|number| number.parse().ok()).collect()
+    };
+    numbers(version).zip(numbers(other)).is_some_and(|(version, other)| version < other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        for (older, newer) in [("0.0.1", "0.1.0"), ("0.9.0", "0.10.0"), ("0.2.0", "0.2.1-rc1"), ("0.99.9", "1.0.0")] {
+            assert!(is_older(older, newer) && !is_older(newer, older), "{older} {newer}");
+        }
+        assert!(!is_older("0.2.0", "0.2.0") && !is_older("unknown", "0.2.0"));
+    }
+}
