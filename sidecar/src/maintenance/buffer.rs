@@ -3,6 +3,7 @@
 //! - [`Buffer::append`] returns only when the pushes are synced to disk.
 //! - Buffered messages are numbered consecutively, so counting them needs only the first and the last buffered push.
 
+use super::old_buffer::OldBuffer;
 use crate::http::tenant::Tenant;
 use parking_lot::Mutex;
 use redb::{CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, backends::FileBackend};
@@ -11,6 +12,7 @@ use std::io::{Error as IoError, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -20,6 +22,10 @@ pub type Error = redb::Error;
 /// The redb table of buffered pushes, which maps the sequence number of a push's first message to the push's tenant,
 /// its message count, and its messages as JSON.
 const PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("pushes");
+/// Holds the entries of [`PUSHES`] while older pushes are put in front of them.
+const NEWER_PUSHES: TableDefinition<u64, (u128, u32, &str)> = TableDefinition::new("newer_pushes");
+/// The names and checksums of the files of an [`OldBuffer`] whose pushes have been copied into [`PUSHES`].
+const TAKEN_OVER: TableDefinition<&str, u64> = TableDefinition::new("taken_over");
 const FILE: &str = "pushes.redb";
 /// Name of the folder for pushes that the database has refused.
 const REFUSED: &str = "failed";
@@ -45,12 +51,19 @@ pub struct Buffer {
     /// reopened.
     database: Mutex<Option<Database>>,
     pending: watch::Sender<u64>,
+    /// Only the first opening may put pushes at the front, because later ones can happen while the front is being sent.
+    has_opened: AtomicBool,
 }
 
 impl Buffer {
     /// Creates a push buffer that opens its file on first use.
     pub fn new(folder: PathBuf) -> Buffer {
-        Buffer { folder, database: Mutex::default(), pending: watch::Sender::default() }
+        Buffer {
+            folder,
+            database: Mutex::default(),
+            pending: watch::Sender::default(),
+            has_opened: AtomicBool::default(),
+        }
     }
 
     /// Opens the file for buffered pushes if it is closed. Fails if the file is inaccessible, damaged, or in use by
@@ -182,13 +195,52 @@ impl Buffer {
             .set_check_integrity_on_open(true)
             .create_with_backend(FileBackend::new(file))?;
         File::open(&self.folder)?.sync_all()?;
+        if !self.has_opened.load(Relaxed)
+            && let Some(old) = OldBuffer::find(&self.folder)?
+        {
+            self.take_over(&database, old)?;
+        }
         let transaction = database.begin_write()?;
         let table = transaction.open_table(PUSHES)?;
         let begin = table.first()?.map_or(0, |(begin, _)| begin.value());
         self.pending.send_replace(end(&table)? - begin);
         drop(table);
         transaction.commit()?;
+        self.has_opened.store(true, Relaxed);
         Ok(database)
+    }
+
+    /// Moves the unsent pushes of an old buffer to the front of this one. One transaction copies them and notes their
+    /// files, so a crash before the files are removed neither loses nor repeats a push.
+    fn take_over(&self, database: &Database, old: OldBuffer) -> Result<(), Error> {
+        let transaction = database.begin_write()?;
+        drop(transaction.open_table(PUSHES)?);
+        transaction.rename_table(PUSHES, NEWER_PUSHES)?;
+        let (mut table, mut taken_over) = (transaction.open_table(PUSHES)?, transaction.open_table(TAKEN_OVER)?);
+        let (mut next, mut damaged) = (0, Vec::new());
+        for file in old.files() {
+            let file = file?;
+            let noted = taken_over.insert(file.name.as_str(), file.checksum)?.map(|checksum| checksum.value());
+            if noted != Some(file.checksum) {
+                for push in &file.unsent {
+                    table.insert(next, (push.tenant.0.as_u128(), push.messages, push.array.as_str()))?;
+                    next += u64::from(push.messages);
+                }
+            }
+            damaged.extend(file.is_damaged.then_some(file.name));
+        }
+        let messages = next;
+        let newer = transaction.open_table(NEWER_PUSHES)?;
+        for entry in newer.iter()? {
+            let push = entry?.1;
+            table.insert(next, push.value())?;
+            next += u64::from(push.value().1);
+        }
+        drop((table, taken_over, newer));
+        transaction.delete_table(NEWER_PUSHES)?;
+        transaction.commit()?;
+        tracing::info!(messages, "took over the push buffer of release 0.0.1");
+        Ok(old.remove(&damaged, &self.folder.join(REFUSED))?)
     }
 }
 

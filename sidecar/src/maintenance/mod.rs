@@ -7,6 +7,7 @@
 //!   restart.
 
 mod buffer;
+mod old_buffer;
 mod resend;
 
 pub use buffer::{BufferedPush, Error};
