@@ -101,3 +101,14 @@ async fn lease_time_is_set_by_the_pop_or_else_by_the_queue() {
         http.ack(&popped[0], "completed").await;
     }
 }
+
+#[tokio::test]
+async fn pops_and_extensions_can_lease_for_seven_days() {
+    let http = shared_sidecar();
+    let (_, message) = push_and_pop(http, "leaseSeconds=604800").await;
+    assert!(seconds_left(http, message["leaseId"].as_str().unwrap()).await > 600_000.0);
+    let (_, message) = push_and_pop(http, "").await;
+    let lease = message["leaseId"].as_str().unwrap();
+    http.post(&format!("/api/v1/lease/{lease}/extend"), &json!({"seconds": 604_800})).await.expect(200);
+    assert!(seconds_left(http, lease).await > 600_000.0);
+}

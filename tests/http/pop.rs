@@ -79,7 +79,7 @@ async fn invalid_parameters_return_400() {
         "conflation=maybe",
         "consumerGroup=a%00b",
         "consumerGroup=%20",
-        "consumerGroup=g&subscriptionMode=all&leaseSeconds=43201",
+        "consumerGroup=g&subscriptionMode=all&leaseSeconds=604801",
         // Queen MQ treats unknown values as `new`.
         "consumerGroup=g&subscriptionFrom=whenever",
         "consumerGroup=g&conflation=true&autoAck=true",

@@ -1,11 +1,11 @@
 //! `POST /api/v1/lease/{leaseId}/extend`
 
 use super::context::{Context, HandlerResult, ok};
-use super::pop::MAX_LEASE_SECONDS;
 use crate::database::Statement;
 use crate::http::{ids, json_body};
 use axum::extract::Path;
 use bytes::Bytes;
+use queen_core::options::MAX_LEASE_SECONDS;
 
 const EXTEND: Statement = "SELECT queen.renew_lease_json($1, $2)";
 const DEFAULT_SECONDS: i64 = 60;

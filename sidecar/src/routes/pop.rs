@@ -10,6 +10,7 @@ use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use queen_core::names;
+use queen_core::options::MAX_LEASE_SECONDS;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -18,8 +19,6 @@ const DEFAULT_BATCH: i32 = 200;
 /// Maximum number of messages in a pop, so that one consumer cannot lease a huge backlog.
 const MAX_BATCH: i32 = 100_000;
 const MAX_PARTITIONS: i32 = 1000;
-/// Maximum lease duration that a client can request in one pop or lease extension: 12 hours.
-pub const MAX_LEASE_SECONDS: i32 = 12 * 60 * 60;
 /// Delay before answering a long poll while pops are paused for maintenance, so that clients do not retry in a tight
 /// loop.
 const MAINTENANCE_PAUSE: Duration = Duration::from_secs(1);
