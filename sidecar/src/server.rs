@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::http::connection;
+use crate::metrics::load;
 use crate::state::App;
 use crate::{background_tasks, logging, routes};
 use axum::Router;
@@ -59,6 +60,7 @@ async fn serve(config: Config) -> Result<(), String> {
     let app = App::new(config)?;
     tokio::spawn(app.database.clone().check_until_healthy());
     tokio::spawn(background_tasks::count_waiting_pops(app.clone()));
+    tokio::spawn(load::measure(app.metrics.clone(), app.database.clone()));
     if app.config.run_replays {
         tokio::spawn(background_tasks::run(app.clone()));
         tokio::spawn(background_tasks::record_counts(app.clone()));

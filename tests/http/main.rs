@@ -13,6 +13,7 @@ mod dead_letters;
 mod disconnects;
 mod health;
 mod lease;
+mod load;
 mod long_poll;
 mod maintenance;
 mod memory_limits;

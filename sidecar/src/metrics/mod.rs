@@ -2,6 +2,7 @@
 
 pub mod exposition;
 pub mod histogram;
+pub mod load;
 pub mod minutes;
 pub mod process;
 pub mod tally;
@@ -9,6 +10,7 @@ pub mod tally;
 use crate::error::CallError;
 use crate::http::tenant::Tenant;
 use histogram::Histogram;
+use load::LoadHistory;
 use minutes::Minutes;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -55,6 +57,7 @@ pub struct Metrics {
     /// Number of open client connections.
     pub connections: AtomicU64,
     pub minutes: Minutes,
+    pub load: LoadHistory,
 }
 
 impl Metrics {

@@ -2,6 +2,7 @@
 
 use super::context::Context;
 use crate::json::merge;
+use crate::metrics::load::Load;
 use crate::metrics::minutes::{MAX_MINUTES, Minute, this_minute};
 use crate::metrics::process;
 use crate::metrics::tally::Tally;
@@ -39,10 +40,14 @@ impl Activity {
         merge(json!({ "timeRange": { "from": from, "to": to }, "bucketMinutes": 1 }), body)
     }
 
-    /// Returns one data point of statistics per minute, for one queue or for all. The last minute's data point also
-    /// contains the sidecar's use of CPU, memory and database connections.
+    /// Returns one data point of statistics per minute, for one queue or for all. Each has the sidecar's use of CPU,
+    /// memory and database connections in that minute, and the last one has the current use.
     pub fn series(&self, context: &Context, queue: Option<&str>) -> Vec<Value> {
-        let mut series: Vec<Value> = self.minutes.iter().map(|minute| server_point(minute, queue)).collect();
+        let point = |minute: &Minute| {
+            let load = context.app.metrics.load.during(minute.number..=minute.number);
+            merge(server_point(minute, queue), load_point(&load))
+        };
+        let mut series: Vec<Value> = self.minutes.iter().map(point).collect();
         if let Some(last) = series.last_mut() {
             *last = merge(last.take(), load(&context.app));
         }
@@ -52,11 +57,14 @@ impl Activity {
     /// Lists this sidecar as the only worker process, for compatibility with the broker Queen MQ.
     pub fn workers(&self, context: &Context) -> Value {
         let (size, idle, waiting) = context.app.database.pool_status();
+        let number = |minute: Option<&Minute>| minute.map_or(0, |minute| minute.number);
+        let lag =
+            context.app.metrics.load.during(number(self.minutes.first())..=number(self.minutes.last())).loop_lag_ms;
         json!([{
             "hostname": process::hostname(),
             "workerId": 0,
-            "avgEventLoopLagMs": 0,
-            "maxEventLoopLagMs": 0,
+            "avgEventLoopLagMs": round(lag.avg()),
+            "maxEventLoopLagMs": round(lag.max),
             "freeSlots": idle,
             "dbConnections": size,
             "jobQueueSize": waiting,
@@ -106,11 +114,31 @@ fn server_point(minute: &Minute, queue: Option<&str>) -> Value {
         "popRequestsPerSecond": per_second(tally.pop_requests),
         "ackRequestsPerSecond": per_second(tally.ack_requests),
         "dbErrors": tally.database_errors,
+        // The number of pops that wait for messages.
+        "backoffSize": tally.parked,
     });
     merge(counts(&tally), rates)
 }
 
-/// Returns this sidecar's use of CPU, memory and database connections.
+fn load_point(load: &Load) -> Value {
+    json!({
+        "avgEventLoopLagMs": round(load.loop_lag_ms.avg()),
+        "maxEventLoopLagMs": round(load.loop_lag_ms.max),
+        "avgFreeSlots": round(load.pool_idle.avg()),
+        "minFreeSlots": load.pool_idle.min,
+        "dbConnections": round(load.pool_size.avg()),
+        "dbPoolSize": round(load.pool_size.avg()),
+        "dbPoolIdle": round(load.pool_idle.avg()),
+        "dbPoolActive": round(load.pool_size.avg() - load.pool_idle.avg()),
+        "avgJobQueueSize": round(load.pool_waiting.avg()),
+        "maxJobQueueSize": load.pool_waiting.max,
+        "queenCpuUserPct": round(load.cpu_user_percent.avg()),
+        "queenCpuSysPct": round(load.cpu_system_percent.avg()),
+        "queenRssMb": round(load.resident_bytes.avg() / f64::from(1 << 20)),
+    })
+}
+
+/// Returns this sidecar's current use of CPU, memory and database connections.
 fn load(app: &Shared) -> Value {
     let (size, idle, waiting) = app.database.pool_status();
     let (user, system) = process::cpu_micros();

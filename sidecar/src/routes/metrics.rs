@@ -76,9 +76,11 @@ async fn write_values(app: &Shared, text: &mut Exposition) {
     let [push, pop, ack] = &metrics.operations;
     let count = |counter: &AtomicU64| counter.load(Relaxed) as f64;
     let flag = |is_on: bool| f64::from(u8::from(is_on));
+    let lag_ms = metrics.load.recent_lag_ms();
     let values = [
         ("queen_uptime_seconds", "Time since the start.", app.started.elapsed().as_secs() as f64),
         ("queen_process_resident_memory_bytes", "Memory of the sidecar.", process::resident_bytes() as f64),
+        ("queen_event_loop_lag_avg_milliseconds", "Average delay of timers over ten seconds.", lag_ms),
         ("queen_answer_budget_bytes", "Limit of the memory for responses.", responses.total() as f64),
         ("queen_answer_bytes_in_flight", "Memory of unfinished responses.", responses.used() as f64),
         ("queen_answers_refused_total", "Responses without memory in time.", responses.refused() as f64),
