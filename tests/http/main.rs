@@ -23,6 +23,7 @@ mod prometheus;
 mod push;
 mod raw;
 mod redaction;
+mod released_buffers;
 mod requests;
 mod shutdown;
 mod statements;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const TENANT_A: &str = "aaaaaaaa-0000-4000-8000-00000000000a";
-const TENANT_B: &str = "bbbbbbbb-0000-4000-8000-00000000000b";
+pub const TENANT_B: &str = "bbbbbbbb-0000-4000-8000-00000000000b";
 
 /// Starts a sidecar that reads the tenant from the header `x-queen-tenant`.
 async fn start_with_tenants() -> Sidecar {
@@ -17,7 +17,7 @@ async fn start_with_tenants() -> Sidecar {
     Sidecar::start_with(shared_cluster(), &database, &environment)
 }
 
-async fn request_as(http: &Sidecar, tenant: &str, method: Method, path: &str, body: Option<Value>) -> Response {
+pub async fn request_as(http: &Sidecar, tenant: &str, method: Method, path: &str, body: Option<Value>) -> Response {
     let request = http.request(method, path).header("x-queen-tenant", tenant);
     http.send(request.body(body.map_or(String::new(), |body| body.to_string()))).await
 }
