@@ -19,7 +19,7 @@ use crate::broker::message::{Push, TransactionPhase};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::tables::dead_letter_record::Record;
-use crate::tables::{dead_letter, partition, queue, replay_plan};
+use crate::tables::{compatible_release, dead_letter, partition, queue, replay_plan};
 use queen_core::options::Interface;
 use queen_core::redact::payload_hash;
 use queen_core::{id, names, replay_headers};
@@ -168,7 +168,7 @@ pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> R
         hops,
     };
     let there = queue::find(&tables, record.tenant, queue_name)?
-        .filter(|queue| queue.options.dedup_window_seconds > 0)
+        .filter(|queue| compatible_release::read().deduplicates_replays(&queue.options))
         .and_then(|queue| partition::find(&tables, queue.qid, partition_name));
     if let Some(partition) = there
         && let Some(found) = find_message::find(&tables, partition.pid, &replayed.transaction_id)?.first()

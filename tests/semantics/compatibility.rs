@@ -1,6 +1,6 @@
 //! `set_compatibility('0.0.1')` gives a database the behaviour of that release.
 
-use crate::support::{Db, ack_items};
+use crate::support::{Db, ack_items, move_dead_letter, push_and_file_dead_letter};
 use queen_tests::shared_cluster;
 
 const ON: &str = "SELECT queen.set_compatibility('0.0.1')";
@@ -212,4 +212,30 @@ async fn null_as_the_limit_of_messages_means_200() {
     assert_eq!(db.rows(&count("2147483647")).await, "201");
     db.run(OFF).await;
     assert_eq!(db.rows(&count("NULL")).await, "201");
+}
+
+#[tokio::test]
+async fn a_replay_is_a_duplicate_even_without_a_deduplication_window() {
+    let db = first_release().await;
+    let id = push_and_file_dead_letter(&db, "g").await;
+    db.configure("there", r#"{"dedupWindowSeconds": 0}"#).await;
+    db.push("there", &format!("dlq:{id}")).await;
+    for (choice, expected) in [(ON, "duplicate"), (OFF, "moved")] {
+        db.run(choice).await;
+        assert_eq!(move_dead_letter(&db, &format!("'{id}', 'there'")).await["result"], expected);
+    }
+}
+
+#[tokio::test]
+async fn too_many_deliveries_keep_the_error_text_that_stored_fingerprints_have() {
+    for (choice, word) in [(ON, "settled"), (OFF, "acknowledged")] {
+        let db = Db::new().await;
+        db.run(choice).await;
+        db.configure("q", r#"{"maxDeliveries": 1}"#).await;
+        db.push("q", "a").await;
+        db.pop("'q'").await;
+        db.expire_leases().await;
+        db.pop("'q'").await;
+        assert_eq!(db.rows("SELECT error FROM queen.dlq()").await, format!("delivered 1 times and never {word}"));
+    }
 }

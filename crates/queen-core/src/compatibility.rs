@@ -87,6 +87,20 @@ impl Compatibility {
         self == Self::Current
     }
 
+    /// Returns whether a replay is a duplicate if its destination has a message with its transaction id.
+    pub fn deduplicates_replays(self, destination: &QueueOptions) -> bool {
+        self == Self::FirstRelease || destination.dedup_window_seconds > 0
+    }
+
+    /// Returns the error text of a message that has reached `maxDeliveries`. The fingerprint of its dead letter depends
+    /// on the words.
+    pub fn max_deliveries_error(self, deliveries: impl std::fmt::Display) -> String {
+        match self {
+            Self::Current => format!("delivered {deliveries} times and never acknowledged"),
+            Self::FirstRelease => format!("delivered {deliveries} times and never settled"),
+        }
+    }
+
     /// Returns whether `queen.messages` reads `max_rows => NULL` as "all". Otherwise it means the default limit.
     pub fn null_lists_all_messages(self) -> bool {
         self == Self::Current

@@ -7,6 +7,7 @@ use crate::broker::segment_cache;
 use crate::error::Result;
 use crate::pg::timestamp::iso;
 use crate::pg::{clock, transaction};
+use crate::tables::compatible_release;
 use crate::tables::cursor::Cursor;
 use queen_core::classify::Class;
 use queen_core::deadline;
@@ -121,7 +122,7 @@ impl Claiming<'_> {
                     (format!("not delivered: the deadline {} has passed", iso(deadline)), "expired", Class::Expired)
                 }
                 Cause::Deliveries(n) => {
-                    (format!("delivered {n} times and never acknowledged"), "max_deliveries", Class::Poison)
+                    (compatible_release::read().max_deliveries_error(n), "max_deliveries", Class::Poison)
                 }
             };
             let failure = Failure {
