@@ -414,7 +414,9 @@ GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at
-  FROM queen.maintenance_progress m;
+  FROM queen.maintenance_progress m
+ -- A logical subscriber has its own row and that of the publisher.
+ ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
 COMMENT ON VIEW queen.maintenance IS 'When automatic maintenance (retention and cleanup) last ran in this database, for all tenants.';
 COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all queues ended. NULL before the first one.';
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';

@@ -32,6 +32,8 @@ const WORKER_LIFE: Duration = Duration::from_secs(3);
 const LAUNCHER_RESTART: Duration = Duration::from_secs(5);
 /// Time until the launcher tries again to start a worker if all `max_worker_processes` are in use.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum time between two warnings that all `max_worker_processes` are in use.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum time that the background worker [`queen_subscriber`] waits for any one lock.
 const SUBSCRIBER_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -64,10 +66,21 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
         schedule::bring_forward(database, Duration::ZERO);
     }
     let mut running: Vec<(Oid, Worker)> = Vec::new();
+    let mut warned_at: Option<Instant> = None;
     loop {
         worker::reload_settings();
         running.retain(|(_, worker)| worker.is_running());
-        let sleep = if settings::background_worker() { start_due_workers(&mut running) } else { schedule::LONGEST };
+        let next = if settings::background_worker() { start_due_workers(&mut running) } else { Ok(schedule::LONGEST) };
+        // A slot that one of queen's workers occupies is free again within seconds.
+        let lacks_slot = next.is_err() && running.is_empty();
+        if lacks_slot && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            pgrx::warning!(
+                "queen cannot start a background worker, because all max_worker_processes are in use; raise the setting"
+            );
+            warned_at = Some(Instant::now());
+        }
+        schedule::set_lacks_worker_slot(lacks_slot);
+        let sleep = next.unwrap_or(RETRY_INTERVAL);
         if !BackgroundWorker::wait_latch(Some(sleep)) {
             // End the process that launches queen's workers with exit status 1, because PostgreSQL does not restart
             // background workers that end with status 0.
@@ -76,15 +89,18 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
     }
 }
 
+/// All `max_worker_processes` are in use.
+struct NoSlot;
+
 /// Starts a worker in each database in which maintenance, replays or scheduled messages are due. Returns how long the
 /// launcher may sleep until it must start the next worker.
-fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Duration {
+fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Result<Duration, NoSlot> {
     for (database, wait) in schedule::by_due_time() {
         if running.iter().any(|(busy, _)| *busy == database) {
             continue;
         }
         if wait > Duration::ZERO {
-            return wait.min(schedule::LONGEST);
+            return Ok(wait.min(schedule::LONGEST));
         }
         if running.len() == MAX_WORKERS {
             break;
@@ -99,12 +115,12 @@ fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Duration {
                 schedule::postpone(database);
                 running.push((database, worker));
             }
-            None => return RETRY_INTERVAL,
+            None => return Err(NoSlot),
         }
     }
     // At this point, every database with work has a background worker, or `MAX_WORKERS` workers are running. PostgreSQL
     // wakes the launcher when a worker ends, so the launcher may sleep long.
-    schedule::LONGEST
+    Ok(schedule::LONGEST)
 }
 
 #[pgrx::pg_guard]

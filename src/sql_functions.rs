@@ -153,6 +153,10 @@ sql_functions! {
     queen_delete_traces => Writes api::trace::delete_traces;
     queen_maintain => Writes api::maintain::maintain;
     queen_run_maintenance => Writes api::maintain::run_maintenance;
+    queen_note_restore => Nothing api::background_work::note_restore;
+    queen_finish_restore => Writes api::background_work::finish_restore;
+    queen_begin_background_work => Reads api::background_work::begin_background_work;
+    queen_background_problems => Reads api::background_work::background_problems;
     queen_current_tenant => Reads api::queue::current_tenant;
     queen_compatibility => Reads api::compatibility::compatibility;
     queen_set_compatibility => Writes api::compatibility::set_compatibility;

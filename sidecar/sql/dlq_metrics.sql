@@ -10,7 +10,8 @@ WITH stat AS MATERIALIZED (
 series(name, labels, value) AS MATERIALIZED (
     SELECT 'queen_dlq_depth', '[["scope", "cluster"]]'::json, coalesce(sum(dead_letters), 0)::float8 FROM queen.dlq_depth
      UNION ALL
-    SELECT 'queen_maintenance_age_seconds', '[]', extract(epoch FROM clock_timestamp() - m.ended_at)
+    -- Until the first round has ended, next_at is the time of the installation.
+    SELECT 'queen_maintenance_age_seconds', '[]', extract(epoch FROM clock_timestamp() - coalesce(m.ended_at, m.next_at))
       FROM queen.maintenance m
      WHERE current_setting('queen.automatic_maintenance', true) = 'on'
      UNION ALL

@@ -7,7 +7,8 @@
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
---         is true, and the call has changed nothing.
+--         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
+--         warning.
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
 -- Locks: Pushes, pops and acks never wait for the locks of this call.

@@ -3,7 +3,7 @@
 --
 -- The function keeps one row a minute for 2 days, and one row for each quarter of an hour for 30 days. It does nothing if there
 -- is a row for this minute, or if another session is recording. If recording takes longer than 6 seconds, the function pauses
--- for ten times as long.
+-- for ten times as long. It records nothing during a restore, or on a logical subscriber.
 --
 -- Arguments:
 --   all_tenants  If true, record the counts of all tenants instead of the current one.
@@ -27,7 +27,7 @@ DECLARE
     began       timestamptz;
     all_counts  text;
 BEGIN
-    IF NOT pg_try_advisory_xact_lock(hashtextextended('queen.record_counts', 0)) THEN
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('queen.record_counts', 0)) OR NOT queen.begin_background_work() THEN
         RETURN;
     END IF;
     tenants := ARRAY(SELECT DISTINCT q.tenant FROM queen.queue q

@@ -8,6 +8,8 @@
 --         created, so the differences between two calls are the messages that were pushed and processed in between.
 --         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
 --         up to 50 plans. The kinds are:
+--           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
+--           no_worker_slot  no background worker can start, because all max_worker_processes are in use
 --           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
 --                         (new ones, over the last ten minutes), owner and runbook
 --           paused        a paused consumer group; also by
@@ -55,6 +57,8 @@ BEGIN
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
     item(urgency, since, item) AS (
+        SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
+         UNION ALL
         SELECT 1, f.first_failed_at, json_build_object(
                    'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
                    'since', f.first_failed_at,

@@ -2,7 +2,8 @@
 --
 -- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
 -- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
--- pops would not find. The function changes nothing. Pushes, pops and acks can continue during the call.
+-- pops would not find. It also reports a restore that is not complete. The function changes nothing. Pushes, pops and
+-- acks can continue during the call.
 --
 -- Arguments:
 --   queue  Check only this queue.

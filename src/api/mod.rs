@@ -5,6 +5,7 @@
 
 pub mod ack;
 pub mod arguments;
+pub mod background_work;
 pub mod cancel;
 pub mod compatibility;
 pub mod depth;

@@ -83,15 +83,17 @@ pub(super) fn until_ready(
     group: &str,
     end: i64,
 ) -> Result<Vec<WatchedQueue>> {
-    // Without background workers, sessions that wait in `queen.wait` append due scheduled messages to their queues.
-    let mut next_timer = if schedule::has_launcher() && settings::background_worker() { i64::MAX } else { i64::MIN };
+    let mut next_timer = i64::MAX;
     // The numeric ids of the queues whose changes wake this backend.
     let mut registered = known_qids.to_vec();
     let mut waiter = Waiter::new(&registered, group);
     let mut woken_by_commit = false;
     let mut last_check: Vec<WatchedQueue> = Vec::new();
     loop {
-        if next_timer <= clock::now() {
+        // Without background workers, sessions that wait in `queen.wait` append due scheduled messages to their queues.
+        if schedule::has_launcher() && settings::background_worker() && !schedule::lacks_worker_slot() {
+            next_timer = i64::MAX;
+        } else if next_timer == i64::MAX || next_timer <= clock::now() {
             next_timer = fire_timers(commits, tenant);
         }
         let needs_pop_now = waiter.was_woken_by_consumer();

@@ -13,6 +13,7 @@ use crate::pg::subtransaction::attempt;
 use crate::pg::table::Tables;
 use crate::pg::{clock, spi};
 use crate::settings;
+use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
 use crate::tables::{compatible_release, cursor, delivery, dlq_tally, parallel_cursor, queue};
 use std::time::Duration;
@@ -34,7 +35,7 @@ fn micros(duration: Duration) -> i64 {
 
 /// Runs the next step of automatic maintenance in the caller's transaction, if the step is due. Returns how long the
 /// caller should wait before the next call, which is zero if more maintenance is due now. Does nothing if another
-/// session is running maintenance, or if `queen.automatic_maintenance` is off.
+/// session is running maintenance, if `queen.automatic_maintenance` is off, or during a [`hold`].
 pub fn step() -> Duration {
     if !settings::automatic_maintenance() {
         return ROUND_INTERVAL;
@@ -46,6 +47,9 @@ pub fn step() -> Duration {
     let began = clock::now();
     if progress.due_at > began {
         return Duration::from_micros((progress.due_at - began) as u64).min(ROUND_INTERVAL);
+    }
+    if hold::begin_work().is_err() {
+        return hold::RETRY_INTERVAL;
     }
     let finished = apply_retention(&mut progress, began + micros(MAX_STEP));
     if finished && began - progress.tidied_at >= micros(TIDY_INTERVAL) {
@@ -64,8 +68,12 @@ pub fn step() -> Duration {
 }
 
 /// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
-/// another session is running maintenance.
+/// another session is running maintenance, or during a [`hold`].
 pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
+    if let Err(hold) = hold::begin_work() {
+        pgrx::warning!("maintenance is skipped, because {hold}");
+        return Ok(None);
+    }
     if !lock(Creation::Maintenance, IfLocked::Skip) {
         return Ok(None);
     }

@@ -6,6 +6,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::{clock, transaction};
 use crate::settings;
+use crate::tables::hold;
 use crate::tables::replay_item::{self, Outcome};
 use crate::tables::{dead_letter, dlq_event, replay_plan};
 use queen_core::id;
@@ -76,7 +77,7 @@ pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) ->
 pub struct Batch {
     /// Number of dead letters in this batch, including those whose replay failed.
     pub handled: i32,
-    /// Time until the next call of [`run_due_plan`], in milliseconds, or `None` if no replay plan is running.
+    /// Time until the next call of [`run_due_plan`], in milliseconds, or `None` if no replay plan can run.
     pub wait_ms: Option<i64>,
 }
 
@@ -87,6 +88,9 @@ pub struct Batch {
 /// replayed twice. Several sessions can run replay plans at the same time, because each session locks the plan that it
 /// runs.
 pub fn run_due_plan(tenant: Option<u128>) -> Batch {
+    if hold::begin_work().is_err() {
+        return Batch { handled: 0, wait_ms: None };
+    }
     end_expired_plans(tenant);
     let due = replay_plan::lock_due(tenant, clock::now());
     let shortest_wait = if due.is_some() { 0 } else { LOCKED_RETRY_MS };

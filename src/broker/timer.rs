@@ -18,6 +18,7 @@ use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::settings;
+use crate::tables::hold;
 use crate::tables::queue;
 use crate::tables::timer::{self, NewTimer, Timer};
 use queen_core::options::Interface;
@@ -231,6 +232,9 @@ pub fn fire(tenant: Option<u128>) -> Duration {
     let due = demand.iter().filter(|tenant| tenant.due.is_some()).map(|tenant| tenant.tenant);
     let due: Vec<u128> = due.take(MAX_BATCH).collect();
     if !due.is_empty() {
+        if hold::begin_work().is_err() {
+            return hold::RETRY_INTERVAL;
+        }
         let share = due.len() as i64;
         let timers = timer::lock_due(&due, from, now, MAX_BATCH as i64 / share, MAX_BATCH_BYTES / share);
         if !timers.is_empty() {

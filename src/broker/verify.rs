@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::spi;
 use crate::pg::table::Tables;
+use crate::tables::hold::{self, Hold};
 use crate::tables::segment::{self, Stored};
 use crate::tables::{cursor, partition, queue, subscription};
 
@@ -20,6 +21,9 @@ pub struct Problem {
 /// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
 /// problem to the callback `report`.
 pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
+    if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
+        report(Problem { partition_id: None, base: None, text: hold.to_string() });
+    }
     let opener = Opener::new();
     for queue in queue::of_tenant(tables, tenant)? {
         if only_queue.is_some_and(|name| name != queue.name) {

@@ -47,6 +47,9 @@ pub enum Creation {
     Timers,
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
+    /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
+    /// that loads a table calls [`exclude_sharers`].
+    Restore,
 }
 
 fn tag(what: &Creation) -> pg_sys::LOCKTAG {
@@ -59,6 +62,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::Maintenance => mix(4, 0),
         Creation::Tally => mix(4, 1),
         Creation::Timers => mix(4, 2),
+        Creation::Restore => mix(4, 3),
         Creation::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
         Creation::Count(gid) => mix(6, gid as u64),
         Creation::PartitionKey(qid) => mix(7, qid as u64),
@@ -84,6 +88,12 @@ pub fn lock(what: Creation, if_locked: IfLocked) -> bool {
 /// Takes a shared lock. Returns `false` if another session has the exclusive lock and `if_locked` says not to wait.
 pub fn share(what: Creation, if_locked: IfLocked) -> bool {
     acquire(what, pg_sys::ShareLock, if_locked)
+}
+
+/// Waits until no other session has the shared lock, and keeps them from taking it. Unlike [`lock`], several sessions
+/// can do this at the same time.
+pub fn exclude_sharers(what: Creation) {
+    acquire(what, pg_sys::RowExclusiveLock, IfLocked::Wait);
 }
 
 fn acquire(what: Creation, mode: u32, if_locked: IfLocked) -> bool {

@@ -11,7 +11,7 @@ use pgrx::pg_sys::{self, Datum};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Uses no table, so it works with every version of the extension.
+    /// Uses no table by position, so it works with every version of the extension.
     Nothing,
     Reads,
     Writes,
@@ -72,6 +72,20 @@ impl Call {
         }
         let message = format!("{procedure} cannot run inside a transaction block");
         Err(error(ErrorKind::TransactionBlock, message).with_hint(hint))
+    }
+
+    /// Returns the name of the table whose trigger has made this call, or `None` if the caller is no trigger.
+    pub fn trigger_table(&self) -> Option<String> {
+        // SAFETY: `fcinfo.context` is read as `TriggerData` only if it is not null and has that node tag. The trigger's
+        // table is open during the call.
+        unsafe {
+            let context = (*self.fcinfo).context;
+            if context.is_null() || (*context).type_ != pg_sys::NodeTag::T_TriggerData {
+                return None;
+            }
+            let table = (*context.cast::<pg_sys::TriggerData>()).tg_relation;
+            Some(pgrx::name_data_to_str(&(*(*table).rd_rel).relname).to_owned())
+        }
     }
 
     pub fn null(&self) -> Datum {

@@ -9,7 +9,7 @@ use super::database;
 use super::latch::{my_slot, set_latch};
 use pgrx::pg_sys::Oid;
 use std::cell::Cell;
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 /// Maximum time until the next background worker starts in a database that has the extension.
@@ -39,6 +39,8 @@ struct Shared {
     /// 1 + the index, in PostgreSQL's array of processes, of the process that launches queen's workers, or 0 if it has
     /// not started yet.
     launcher: AtomicU32,
+    /// Whether the launcher has work, but cannot start any worker because all `max_worker_processes` are in use.
+    lacks_worker_slot: AtomicBool,
     entries: [Entry; MAX_DATABASES],
 }
 
@@ -106,6 +108,17 @@ pub fn announce_worker(database: Oid) {
 /// Returns whether the launcher of background workers has started, which requires queen in `shared_preload_libraries`.
 pub fn has_launcher() -> bool {
     shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
+}
+
+pub fn set_lacks_worker_slot(lacks: bool) {
+    if let Some(s) = shared() {
+        s.lacks_worker_slot.store(lacks, SeqCst);
+    }
+}
+
+/// Returns whether work is due, but other processes occupy all `max_worker_processes`.
+pub fn lacks_worker_slot() -> bool {
+    shared().is_some_and(|s| s.lacks_worker_slot.load(SeqCst))
 }
 
 /// Schedules the database's next background worker to start within the given duration. If a database now needs its

@@ -89,6 +89,14 @@ pub fn connect(database: Oid) {
         pg_sys::BackgroundWorkerUnblockSignals();
         pg_sys::BackgroundWorkerInitializeConnectionByOid(database, Oid::INVALID, 0);
     }
+    // Override the defaults of the database and the role, because a worker must write, and must see the latest commits.
+    for (name, value) in
+        [(c"default_transaction_read_only", c"off"), (c"default_transaction_isolation", c"read committed")]
+    {
+        let (context, source) = (pg_sys::GucContext::PGC_SUSET, pg_sys::GucSource::PGC_S_OVERRIDE);
+        // SAFETY: both settings exist, and PostgreSQL copies the strings.
+        unsafe { pg_sys::SetConfigOption(name.as_ptr(), value.as_ptr(), context, source) };
+    }
 }
 
 /// Returns the string argument that [`Worker::start`] has passed to this background worker.

@@ -11,6 +11,7 @@ use crate::pg::table::Tables;
 use crate::pg::{spi, transaction};
 use crate::tables::dead_letter_filter::Filter;
 use crate::tables::dead_letter_record::Record;
+use crate::tables::hold;
 use queen_core::retry::EXHAUSTED;
 
 const MINUTE: i64 = 60_000_000;
@@ -86,7 +87,8 @@ pub fn kinds(tenant: u128, filter: &Filter<'_>) -> Kinds {
 /// arguments `rows` and `groups` estimate the number of rows in `dlq_tally` before and after compaction. The table
 /// `dlq_tally_filed` counts new dead letters, and has no index, so that inserts are fast.
 fn merge_if_needed(rows: i64, groups: i64) {
-    if transaction::may_clean_up() && (rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed()) {
+    let is_needed = || rows > 2 * groups + MAX_UNMERGED_ROWS || has_many_filed();
+    if transaction::may_clean_up() && is_needed() && hold::begin_work().is_ok() {
         merge();
     }
 }

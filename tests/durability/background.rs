@@ -82,3 +82,46 @@ async fn maintenance_runs_only_on_request_if_automatic_maintenance_is_off() {
     session.run("SELECT queen.maintain()").await;
     assert_eq!(session.one("SELECT messages::text FROM queen.queues").await, "0");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_write_in_a_database_that_is_read_only_by_default() {
+    let cluster = start_cluster();
+    let db = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &db).await;
+    session.run(&format!("ALTER DATABASE {db} SET default_transaction_read_only = on")).await;
+    session.wait_for("SELECT count(*) = 0 FROM pg_stat_activity WHERE backend_type = 'queen worker'").await;
+    session.run("SELECT queen.push('later', '1', delay => '0')").await;
+    session.wait_for("SELECT count(*) = 1 FROM queen.messages('later')").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lack_of_worker_slots_is_reported_and_waiting_consumers_store_scheduled_messages() {
+    // The launcher takes the only slot.
+    let cluster = Cluster::start_with(&[
+        ("queen.background_worker", "on"),
+        ("max_worker_processes", "1"),
+        ("max_logical_replication_workers", "0"),
+    ]);
+    let db = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &db).await;
+    session.run("SELECT queen.push('later', '1', delay => '0')").await;
+    session.wait_for("SELECT queen.status() -> 'attention' -> 0 ->> 'kind' = 'no_worker_slot'").await;
+    assert!(cluster.log().contains("queen cannot start a background worker"));
+    session.run("CALL queen.wait('later', 'g', 0)").await;
+    assert_eq!(session.number("SELECT count(*) FROM queen.messages('later')").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn maintenance_that_never_ran_is_as_old_as_the_installation() {
+    let cluster = queen_tests::shared_cluster();
+    let db = cluster.fresh_database().await;
+    cluster.psql(&db, &format!("ALTER DATABASE {db} SET queen.automatic_maintenance = on"));
+    cluster.psql(&db, "UPDATE queen.maintenance_progress SET due_at = now() - interval '2 hours'");
+    // An unfinished restore keeps the sidecar from running the first round.
+    cluster.psql(&db, "COPY queen.cursor FROM '/dev/null'");
+    let sidecar = queen_tests::sidecar::Sidecar::start(cluster, &db);
+    let response = sidecar.request(reqwest::Method::GET, "/metrics/prometheus").send().await.expect("a response");
+    let metrics = response.text().await.expect("a body");
+    let age = metrics.lines().find_map(|line| line.strip_prefix("queen_maintenance_age_seconds ")).expect(&metrics);
+    assert!(age.parse::<f64>().expect("a number") >= 7200.0);
+}

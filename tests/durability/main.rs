@@ -12,5 +12,7 @@ mod exactly_once;
 mod lifecycle;
 mod other_libraries;
 mod replay;
+mod restore;
 mod standby;
+mod subscriber;
 mod timers;

@@ -1,0 +1,73 @@
+-- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
+-- src/tables/hold.rs calls this function.
+--
+-- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
+--
+-- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
+--         loaded yet) or sequence (subject is one that is behind the stored ids).
+-- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
+--         queen.parallel_cursor, queen.delivery (read).
+-- Locks: None.
+CREATE FUNCTION queen.hold_reason()
+    RETURNS TABLE (sign text, subject text)
+    LANGUAGE plpgsql VOLATILE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT 'subscription', s.subname::text
+      FROM pg_subscription_rel r
+      JOIN pg_subscription s ON s.oid = r.srsubid
+     WHERE (SELECT c.relnamespace FROM pg_class c WHERE c.oid = r.srrelid) = 'queen'::regnamespace
+     LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A dump has the tables of the release that wrote it. So expect a release's tables only if one of them, or a later one,
+    -- has been loaded.
+    RETURN QUERY
+    WITH dumped AS (
+        SELECT r.release, t.name, t.name IN (SELECT l.name FROM queen.restored_table l) AS is_loaded
+          FROM (VALUES ('{0,0,1}'::int[], '{cursor, dead_letter_record, dlq_event, dlq_tally, dlq_tally_filed, dropped_duplicate,
+                                            partition, queue, ready, replay_item, replay_plan, segment, subscription,
+                                            transaction_id, trimmed}'::text[]),
+                       ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
+                       ('{0,2,0}', '{compatible_release, version_history}')) r(release, names)
+         CROSS JOIN unnest(r.names) t(name))
+    SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
+      FROM dumped d
+     WHERE NOT d.is_loaded AND d.release <= (SELECT max(l.release) FROM dumped l WHERE l.is_loaded)
+    HAVING count(*) > 0;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
+    -- They load the positions of groups before any table that has a sequence.
+    RETURN QUERY
+    SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
+     UNION ALL
+    SELECT 'sequence', 'partition_pid_seq' FROM queen.partition_pid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.pid) FROM queen.partition t)
+     UNION ALL
+    SELECT 'sequence', 'dlq_event_seq_seq' FROM queen.dlq_event_seq_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.seq) FROM queen.dlq_event t)
+     UNION ALL
+    SELECT 'sequence', 'subscription_gid_seq' FROM queen.subscription_gid_seq s
+     WHERE CASE WHEN s.is_called THEN s.last_value < (SELECT max(t.gid) FROM queen.subscription t)
+                ELSE EXISTS (SELECT FROM queen.subscription t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
+     LIMIT 1;
+END
+$$;
+
+COMMENT ON FUNCTION queen.hold_reason() IS
+'Part of background work: looks for signs of a restore or of a logical subscription.
+Example: SELECT * FROM queen.hold_reason();';
+REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;

@@ -1,0 +1,64 @@
+-- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
+-- function.
+--
+-- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
+-- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
+-- deleted first.
+--
+-- Tables: queen.restored_table (written, deleted from).
+-- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
+CREATE FUNCTION queen.note_restore()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_note_restore';
+
+COMMENT ON FUNCTION queen.note_restore() IS
+'Part of the extension''s tables: records which of them a restore has loaded. A trigger function, not to be called.
+Example: SELECT name FROM queen.restored_table;';
+REVOKE ALL ON FUNCTION queen.note_restore() FROM PUBLIC;
+
+-- Each table that hold_reason waits for has this trigger. The condition leaves out queen's own inserts, also those during a
+-- COPY into an application's table. processed_message, trace and trace_name have no trigger: consumers insert into them all
+-- the time, and no background work depends on their rows.
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.compatible_release FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.count_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dead_letter_record FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.delivery FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_event FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.partition FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.queue FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.ready FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_item FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_plan FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.segment FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.timer FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.transaction_id FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.trimmed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();

@@ -1,0 +1,47 @@
+//! Background work leaves the tables of a logical subscriber alone.
+
+use crate::restore::{HOLD, assert_complete, fill, force_background_work};
+use queen_tests::Cluster;
+use queen_tests::session::{Session, sqlstate};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriber_is_left_alone_until_it_takes_over() {
+    // The launcher of logical replication starts at most one worker in each `wal_retrieve_retry_interval`.
+    let cluster = Cluster::start_with(&[("wal_level", "logical"), ("wal_retrieve_retry_interval", "20ms")]);
+    let (source, copy) = (cluster.fresh_database().await, cluster.fresh_database().await);
+    let (publisher, subscriber) = (Session::open(&cluster, &source).await, Session::open(&cluster, &copy).await);
+    publisher.run("CREATE PUBLICATION everything FOR ALL TABLES").await;
+    // Within one cluster, CREATE SUBSCRIPTION would wait for itself if it created the slot.
+    publisher.run("SELECT pg_create_logical_replication_slot('mirror', 'pgoutput')").await;
+    let connection = format!("host={} port={} dbname={source}", cluster.socket_dir().display(), cluster.port());
+    subscriber
+        .run(&format!(
+            "CREATE SUBSCRIPTION mirror CONNECTION '{connection}' PUBLICATION everything WITH (create_slot = false)"
+        ))
+        .await;
+    subscriber.wait_for("SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_rel").await;
+    fill(&publisher).await;
+    subscriber.wait_for("SELECT count(*) > 0 FROM queen.count_history").await;
+
+    force_background_work(&subscriber).await;
+    assert!(subscriber.one(HOLD).await.contains("subscription \"mirror\""));
+    assert_eq!(subscriber.number("SELECT count(*) FROM queen.timer").await, 1);
+    assert_eq!(subscriber.one("SELECT moved FROM queen.replay_plan").await, "0");
+    assert_eq!(subscriber.number("SELECT count(*) FROM queen.maintenance").await, 1);
+    assert_eq!(subscriber.one("SELECT problem FROM queen.verify()").await, "");
+    let error = subscriber.try_rows("SELECT queen.finish_restore()").await.expect_err("it still subscribes");
+    assert_eq!(sqlstate(&error), "55000");
+
+    // The publisher does the work, and its rows arrive without a conflict.
+    assert_eq!(publisher.one(HOLD).await, "");
+    publisher.run("CALL queen.run_timers()").await;
+    publisher.run("CALL queen.run_replays()").await;
+    subscriber.wait_for("SELECT state = 'done' FROM queen.replay_plan").await;
+
+    subscriber.run("DROP SUBSCRIPTION mirror").await;
+    assert!(subscriber.one(HOLD).await.contains("queen.finish_restore()"));
+    subscriber.run("SELECT queen.finish_restore()").await;
+    assert_complete(&subscriber).await;
+    subscriber.append("new", "one", &["m0"]).await;
+    assert_eq!(subscriber.pop("'new', 'g', subscription_mode => 'all'").await.len(), 1);
+}
