@@ -8,8 +8,12 @@ use std::process::{Command, Output, Stdio};
 
 /// The exit status with which `promtool` says that it has read the metrics, but dislikes their style.
 const LINT_STATUS: i32 = 3;
-/// What `promtool` dislikes about released names, which dashboards depend on.
-const ACCEPTED_LINT: [&str; 2] = [r#"use base unit "seconds" instead of"#, "should not contain abbreviated units"];
+/// What `promtool` dislikes about released names and labels, which dashboards depend on.
+const ACCEPTED_LINT: [&str; 3] = [
+    r#"queen_batch_rtt_milliseconds non-summary metrics should not have "quantile""#,
+    r#"use base unit "seconds" instead of"#,
+    "should not contain abbreviated units",
+];
 
 fn promtool(arguments: &[&str], input: &str) -> Output {
     let mut process = Command::new("promtool")
@@ -89,4 +93,21 @@ pub async fn scrape_until(http: &Sidecar, path: &str, accept: &str, expected: &[
 fn prometheus_accepts_the_alert_rules() {
     let checked = promtool(&["check", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/../monitoring/alerts.yml")], "");
     assert!(checked.status.success(), "{checked:?}");
+}
+
+#[tokio::test]
+async fn call_durations_are_quantiles_only_with_the_behaviour_of_0_0_1() {
+    let http = sidecar().await;
+    http.push("q", &[json!(1)]).await;
+    let sql = http.sql().await;
+    sql.batch_execute("SELECT queen.set_compatibility('0.0.1')").await.unwrap();
+    let gauge = [
+        "# TYPE queen_batch_rtt_milliseconds gauge\n",
+        r#"queen_batch_rtt_milliseconds{op="push",quantile="0.5"} "#,
+        r#"queen_batch_rtt_milliseconds{op="push",quantile="0.99"} "#,
+    ];
+    assert!(!scrape_until(&http, "/metrics/prometheus", "*/*", &gauge).await.contains("rtt_milliseconds_bucket"));
+    sql.batch_execute("SELECT queen.set_compatibility(NULL)").await.unwrap();
+    let histogram = ["queen_batch_rtt_milliseconds_count{op=\"push\"} 1\n"];
+    assert!(!scrape_until(&http, "/metrics/prometheus", "*/*", &histogram).await.contains("quantile="));
 }

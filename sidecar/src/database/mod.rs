@@ -11,7 +11,7 @@ mod health;
 mod param;
 mod target;
 mod tls;
-mod versions;
+pub mod versions;
 
 pub use health::DatabaseHealth;
 pub use param::{SqlParam, typed};
@@ -68,6 +68,7 @@ pub struct Database {
     /// Limits queries that read many rows to half of the connection pool, so that they do not delay pushes and pops.
     browsing: Arc<Semaphore>,
     may_be_router: Arc<AtomicBool>,
+    behaves_like_0_0_1: Arc<AtomicBool>,
     pub problems: Arc<ProblemLog>,
 }
 
@@ -117,6 +118,7 @@ impl Database {
             response_memory: Budget::new(config.answer_budget_bytes),
             browsing: Arc::new(Semaphore::new(usize::from(config.pool_size) / 2)),
             may_be_router: Arc::new(AtomicBool::new(true)),
+            behaves_like_0_0_1: Arc::default(),
             problems: Arc::new(ProblemLog::new(target.address())),
             target: Arc::new(target),
         })
@@ -329,6 +331,11 @@ impl Database {
             if health.problem.is_none() {
                 health.problem = versions::mismatch(&connection).await;
             }
+            if health.problem.is_none()
+                && let Ok(is_on) = versions::behaves_like_0_0_1(&connection).await
+            {
+                self.behaves_like_0_0_1.store(is_on, Relaxed);
+            }
             if health.problem.as_deref() == Some(health::READ_ONLY) {
                 // Close the connection to a read-only server, because the next connection may reach the primary.
                 drop(Object::take(connection));
@@ -345,6 +352,11 @@ impl Database {
     /// Returns whether the database may be sharded, which is assumed until a health check shows that it is not.
     pub fn may_be_router(&self) -> bool {
         self.may_be_router.load(Relaxed)
+    }
+
+    /// Returns whether the database had the behaviour of release 0.0.1 at the last health check that it passed.
+    pub fn behaves_like_0_0_1(&self) -> bool {
+        self.behaves_like_0_0_1.load(Relaxed)
     }
 
     /// Checks the database until it is healthy, so that problems are logged even before the first request.

@@ -1,7 +1,8 @@
-//! Detects that the database's extension must be updated before it can serve this sidecar.
+//! Detects that the database's extension must be updated before it can serve this sidecar, and which release the database
+//! behaves like.
 
-use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, SqlState};
+use tokio_postgres::{Client, Error};
 
 const UPDATE_COMMAND: &str = "ALTER EXTENSION queen UPDATE";
 const SIDECAR_VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -25,6 +26,15 @@ pub async fn mismatch(client: &Client) -> Option<String> {
              install the extension's new files, restart PostgreSQL, and run {UPDATE_COMMAND}"
         )
     })
+}
+
+/// Returns whether `queen.set_compatibility` has given the database the behaviour of release 0.0.1.
+pub async fn behaves_like_0_0_1(client: &Client) -> Result<bool, Error> {
+    match client.query_typed_one("SELECT queen.compatibility() IS NOT DISTINCT FROM '0.0.1'", &[]).await {
+        // The extension is older than this function.
+        Err(error) if error.code() == Some(&SqlState::UNDEFINED_FUNCTION) => Ok(false),
+        row => row?.try_get(0),
+    }
 }
 
 /// Returns the message and the hint of an error with which the library asks for an update.

@@ -1,6 +1,7 @@
 use crate::database::Param;
 use crate::database::dead_letters::EVENTS;
-use crate::dlq_cli::filter::check_names;
+use crate::database::versions::behaves_like_0_0_1;
+use crate::dlq_cli::filter::check_listed_names;
 use crate::dlq_cli::outcome::Outcome;
 use crate::dlq_cli::session::{Session, id};
 use crate::dlq_cli::table::table;
@@ -45,8 +46,10 @@ pub struct Events {
 
 impl Events {
     pub async fn run(self, db: &Session) -> Outcome {
-        let records = self.records || self.record.is_some() || self.after.is_some();
-        let (after, newest_first) = (self.after.unwrap_or(0), self.after.is_none());
+        // Release 0.0.1 prints all events, the oldest first, as `--after 0` does.
+        let reads_forward = self.after.is_some() || (db.prints_json && behaves_like_0_0_1(&db.client).await?);
+        let records = self.records || self.record.is_some() || reads_forward;
+        let (after, newest_first) = (self.after.unwrap_or(0), !reads_forward);
         let Events { queue, plan, record, limit, actor, action, .. } = &self;
         let before = None::<i64>;
         let params: [Param<'_>; 10] =
@@ -54,7 +57,7 @@ impl Events {
         let found = db.call(EVENTS, &params).await?;
         let events = rows(&found, "events");
         if events.is_empty() {
-            check_names(db, &self.queue, &None).await?;
+            check_listed_names(db, &self.queue, &None).await?;
         }
         db.print(&found, || match (records, self.plan) {
             (true, _) => table("seq at actor action queue consumerGroup dlqId planId detail", events),

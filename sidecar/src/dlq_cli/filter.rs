@@ -1,6 +1,7 @@
 //! Command-line options that select dead letters.
 
 use crate::database::dead_letters::{GROUP, HAS_QUEUE};
+use crate::database::versions::behaves_like_0_0_1;
 use crate::dlq_cli::outcome::Failure;
 use crate::dlq_cli::session::Session;
 use clap::Args;
@@ -64,6 +65,18 @@ pub async fn check_names(db: &Session, queue: &Option<String>, group: &Option<St
     match group {
         Some(group) => find_group(db, queue, group).await.map(drop),
         None => Ok(()),
+    }
+}
+
+/// Like [`check_names`], for a command that only reads. With the behaviour of release 0.0.1, an unknown name is only a
+/// warning, and the command prints its empty result.
+pub async fn check_listed_names(db: &Session, queue: &Option<String>, group: &Option<String>) -> Result<(), Failure> {
+    match check_names(db, queue, group).await {
+        Err(failure) if failure.is_not_found() && behaves_like_0_0_1(&db.client).await? => {
+            failure.warn();
+            Ok(())
+        }
+        result => result,
     }
 }
 

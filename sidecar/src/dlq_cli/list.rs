@@ -1,6 +1,6 @@
 use crate::database::Param;
 use crate::database::dead_letters::{LIST, WHOLE_PAYLOAD};
-use crate::dlq_cli::filter::{Filter, check_names};
+use crate::dlq_cli::filter::{Filter, check_listed_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::table;
@@ -36,7 +36,7 @@ impl List {
     pub async fn run(self, db: &Session) -> Outcome {
         let mut page = self.page(db, self.after.as_deref(), self.limit).await?;
         if rows(&page, "records").is_empty() {
-            check_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
+            check_listed_names(db, &self.filter.queue, &self.filter.consumer_group).await?;
         }
         let mut more = String::new();
         if let Some(next) = page["next"].as_str()

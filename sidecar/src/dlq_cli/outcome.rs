@@ -45,6 +45,14 @@ impl Failure {
         Failure { code: 4, text: text.into() }
     }
 
+    pub fn is_not_found(&self) -> bool {
+        self.code == 3
+    }
+
+    pub fn warn(self) {
+        eprintln!("queen: warning: {}", self.text);
+    }
+
     /// Prints the error message, and returns the exit status.
     pub fn report(self) -> ExitCode {
         eprintln!("queen: {}", self.text);

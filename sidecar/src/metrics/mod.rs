@@ -5,6 +5,7 @@ pub mod histogram;
 pub mod load;
 pub mod minutes;
 pub mod process;
+pub mod quantiles;
 pub mod tally;
 
 use crate::error::CallError;
@@ -12,6 +13,7 @@ use crate::http::tenant::Tenant;
 use histogram::Histogram;
 use load::LoadHistory;
 use minutes::Minutes;
+use quantiles::NewestDurations;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -33,6 +35,7 @@ pub struct Counts {
     pub batches: AtomicU64,
     pub batch_items: AtomicU64,
     pub durations: Histogram,
+    pub newest_durations: NewestDurations,
 }
 
 impl Counts {
@@ -67,7 +70,8 @@ impl Metrics {
 
     pub fn batch(&self, operation: Operation, messages: usize, duration: Duration) {
         let counts = self.of(operation);
-        counts.batches.fetch_add(1, Relaxed);
+        let number = counts.batches.fetch_add(1, Relaxed);
+        counts.newest_durations.set(number, duration);
         counts.batch_items.fetch_add(messages as u64, Relaxed);
         counts.durations.add(duration);
     }

@@ -49,10 +49,11 @@ pub async fn summary(State(app): State<Shared>, headers: HeaderMap) -> Response 
 pub async fn prometheus(State(app): State<Shared>) -> Response {
     let mut text = Exposition::default();
     write_values(&app, &mut text).await;
+    // The health check also reads the database's compatibility, on which `write_calls` depends.
+    let is_up = timeout(DATABASE_TIMEOUT, app.database.health()).await.is_ok_and(|database| database.is_healthy());
     write_calls(&app, &mut text);
     write_own_queues(&app, &mut text);
     // Count stored messages only if the database is writable, because a standby's data could be outdated.
-    let is_up = timeout(DATABASE_TIMEOUT, app.database.health()).await.is_ok_and(|database| database.is_healthy());
     text.value("queen_database_up", "1 if the database answers and can store messages.", u8::from(is_up));
     if is_up {
         let (queues, letters) = tokio::join!(
@@ -127,8 +128,19 @@ fn write_calls(app: &App, text: &mut Exposition) {
         let mut metric = text.metric(name, help);
         operations.iter().for_each(|(label, counts)| metric.value(&[*label], value(counts)));
     }
-    let mut durations = text.histograms("queen_batch_rtt_milliseconds", "Duration of these calls.");
-    operations.iter().for_each(|(label, counts)| durations.histogram(*label, &counts.durations));
+    let name = "queen_batch_rtt_milliseconds";
+    if !app.database.behaves_like_0_0_1() {
+        let mut durations = text.histograms(name, "Duration of these calls.");
+        return operations.iter().for_each(|(label, counts)| durations.histogram(*label, &counts.durations));
+    }
+    let mut durations = text.metric(name, "Duration of the newest 1024 of these calls.");
+    for (label, counts) in operations {
+        for quantile in [0.5, 0.99] {
+            if let Some(ms) = counts.newest_durations.quantile_ms(quantile) {
+                durations.value(&[label, ("quantile", &quantile.to_string())], ms);
+            }
+        }
+    }
 }
 
 /// Writes the metrics that this sidecar counts for each queue: waiting pops, and requests in the last full minute.
