@@ -13,13 +13,18 @@ pub fn require_equal(library: &str, installed: &str) -> Result<(), Error> {
     if library == installed {
         return Ok(());
     }
-    let remedy = if numbers(installed) < numbers(library) {
+    let remedy = if is_older(installed, library) {
         "Run ALTER EXTENSION queen UPDATE in this database, as a superuser on the primary.".to_owned()
     } else {
         format!("Install the files of queen {installed} on this server, and restart PostgreSQL.")
     };
     let message = format!("queen's library has version {library}, but the extension in this database has {installed}");
     Err(Error::new(ErrorKind::VersionMismatch, message).with_hint(remedy))
+}
+
+/// Returns whether `version` precedes `other`, comparing their parts as numbers.
+pub fn is_older(version: &str, other: &str) -> bool {
+    numbers(version) < numbers(other)
 }
 
 fn numbers(version: &str) -> Vec<u64> {

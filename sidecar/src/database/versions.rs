@@ -1,6 +1,7 @@
 //! Detects that the database's extension must be updated before it can serve this sidecar, and which release the database
 //! behaves like.
 
+use queen_core::version::is_older;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::{Client, Error};
 
@@ -61,26 +62,5 @@ fn with_hint(error: &DbError) -> String {
     match error.hint() {
         Some(hint) => format!("{}. {hint}", error.message()),
         None => error.message().to_owned(),
-    }
-}
-
-/// Compares the numbers of two versions, without a suffix such as `-rc1`.
-fn is_older(version: &str, other: &str) -> bool {
-    let numbers = |version: &str| -> Option<Vec<u64>> {
-        version.split(['-', '+']).next()?.split('.').map(|number| number.parse().ok()).collect()
-    };
-    numbers(version).zip(numbers(other)).is_some_and(|(version, other)| version < other)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_compared_by_their_numbers() {
-        for (older, newer) in [("0.0.1", "0.1.0"), ("0.9.0", "0.10.0"), ("0.2.0", "0.2.1-rc1"), ("0.99.9", "1.0.0")] {
-            assert!(is_older(older, newer) && !is_older(newer, older), "{older} {newer}");
-        }
-        assert!(!is_older("0.2.0", "0.2.0") && !is_older("unknown", "0.2.0"));
     }
 }
