@@ -49,3 +49,13 @@ async fn the_function_must_be_security_definer_and_cannot_write() {
         assert_eq!(db.sqlstate(&configure).await, "QN006", "{name}");
     }
 }
+
+#[tokio::test]
+async fn the_caller_can_write_afterwards_in_the_same_transaction() {
+    let db = db_with_function("SECURITY DEFINER", "SELECT 'read only', current_setting('transaction_read_only')").await;
+    db.run("BEGIN").await;
+    assert_eq!(db.rows(EFFECT).await, "read only|on");
+    db.run("INSERT INTO shop.log VALUES ('x'); COMMIT").await;
+    db.run("INSERT INTO shop.log VALUES ('y')").await;
+    assert_eq!(db.rows("SELECT count(*) FROM shop.log").await, "2");
+}
