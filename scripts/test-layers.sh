@@ -14,8 +14,6 @@ assertion_layers=(sql semantics races model durability)
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --features queen-jobs/opentelemetry)
 
-build_tests() { "$cargo" build "${packages[@]}" --all-targets --keep-going; }
-
 # test_targets layers|others
 # Prints the test programs of tests/Cargo.toml, or those of the other packages.
 test_targets() {

@@ -51,13 +51,14 @@ install_server() {
 }
 
 source scripts/steps.sh
-step "build the sidecar and the tests" build_tests
+layers=(sql semantics upgrade)
+step "build the sidecar and the tests" "$cargo" build "${packages[@]}" --bin queen "${layers[@]/#/--test=}"
 for major in "${majors[@]}"; do
     failed_before=$failed_steps
     step "PostgreSQL $major: install it and the extension" install_server "$major"
     if [ $failed_steps != "$failed_before" ]; then continue; fi
-    for layer in sql semantics upgrade; do
-        step "PostgreSQL $major: layer $layer" run_layer "$servers/$major/bin/pg_config" $layer
+    for layer in "${layers[@]}"; do
+        step "PostgreSQL $major: layer $layer" run_layer "$servers/$major/bin/pg_config" "$layer"
     done
     if [ "$major" = 18 ]; then
         # Debian's 15 will not do: see "Tested versions" in docs/operations.md.

@@ -20,7 +20,7 @@ other_tests=$(test_targets others)
 source scripts/steps.sh
 
 required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
-step "build the sidecar and the tests" build_tests
+step "build the sidecar and the tests" "$cargo" build "${packages[@]}" --all-targets --keep-going
 step "unit tests of the console" npm --prefix sidecar/console test
 unit_tests=(--lib --bins)
 for name in $other_tests; do unit_tests+=(--test "$name"); done
