@@ -21,9 +21,6 @@ pub struct Problem {
 /// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
 /// problem to the callback `report`.
 pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
-    if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
-        report(Problem { partition_id: None, base: None, text: hold.to_string() });
-    }
     let opener = Opener::new();
     for queue in queue::of_tenant(tables, tenant)? {
         if only_queue.is_some_and(|name| name != queue.name) {
@@ -37,6 +34,9 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
                 check_cursor(tables, group.gid, partition.pid, &mut report);
             }
         }
+    }
+    if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
+        report(Problem { partition_id: None, base: None, text: hold.to_string() });
     }
     compare_tables(tenant, only_queue).into_iter().for_each(report);
     Ok(())

@@ -77,7 +77,7 @@ pub async fn assert_complete(session: &Session) {
 
 async fn assert_held(session: &Session, place: &str) {
     assert_ne!(session.one(HOLD).await, "", "status at {place}");
-    let problem = session.one("SELECT problem FROM queen.verify()").await;
+    let problem = session.one("SELECT string_agg(problem, '; ') FROM queen.verify()").await;
     assert!(problem.contains("restore"), "verify at {place}: {problem}");
     assert_eq!(session.one("SELECT queen.maintain() ->> 'skipped'").await, "true", "at {place}");
 }

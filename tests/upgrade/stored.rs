@@ -50,5 +50,9 @@ fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
         let expected = cluster.psql(&updated, state);
         assert!(expected.lines().count() > 100, "{expected}");
         assert_eq!(cluster.psql(&plain, state), expected);
+        for database in [&plain, &updated] {
+            let hold = cluster.psql(database, "SELECT problem FROM queen.background_problems()");
+            assert_eq!(hold, "", "background work is held back after the restore of {release}");
+        }
     }
 }
