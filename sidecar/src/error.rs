@@ -4,6 +4,7 @@ use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use queen_core::ErrorKind;
+use queen_core::version::MISMATCH;
 use serde_json::{Value, json};
 use std::fmt::Display;
 
@@ -118,8 +119,9 @@ impl CallError {
     /// Returns the kind of an error that queen's extension has raised. Errors of PostgreSQL itself and of the
     /// connection have no kind, so they return `None`.
     pub fn kind(&self) -> Option<ErrorKind> {
-        let CallError::Refused { state, .. } = self else { return None };
-        ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state)
+        let CallError::Refused { state, message } = self else { return None };
+        let kind = ErrorKind::ALL.iter().copied().find(|kind| kind.sqlstate() == state);
+        kind.filter(|kind| *kind != ErrorKind::VersionMismatch || message.contains(MISMATCH))
     }
 }
 
@@ -139,7 +141,7 @@ mod tests {
     use super::*;
 
     fn status(state: &str) -> StatusCode {
-        CallError::Refused { state: state.to_owned(), message: String::new() }.status()
+        CallError::Refused { state: state.to_owned(), message: MISMATCH.to_owned() }.status()
     }
 
     #[test]
@@ -161,6 +163,9 @@ mod tests {
         for state in ["53100", "57P01", "42501", "42883"] {
             assert_eq!(status(state), StatusCode::INTERNAL_SERVER_ERROR, "{state}");
         }
+        let wrong_shard =
+            CallError::Refused { state: "55000".to_owned(), message: "queue belongs to shard 3".to_owned() };
+        assert_eq!(wrong_shard.status(), StatusCode::INTERNAL_SERVER_ERROR);
         assert_eq!(CallError::NoConnection.status(), StatusCode::INTERNAL_SERVER_ERROR);
     }
 }
