@@ -464,10 +464,13 @@ BEGIN
   INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
 END $installed$;
 
--- The release whose behaviour this database keeps. Without a row, it has today's.
+-- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
+-- same row again.
 CREATE TABLE queen.compatible_release (
-    release text CONSTRAINT compatible_release_pkey PRIMARY KEY
+    release text NOT NULL
 ) USING heap;
+CREATE INDEX compatible_release_idx ON queen.compatible_release (release);
+ALTER TABLE queen.compatible_release REPLICA IDENTITY FULL;
 
 -- The tables that a restore has loaded into this database (note_restore.sql). A dump does not contain these rows.
 CREATE TABLE queen.restored_table (

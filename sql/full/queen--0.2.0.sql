@@ -1014,12 +1014,24 @@ CREATE TABLE queen.version_history (
     at           timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp()
 ) USING heap;
 ALTER TABLE queen.version_history REPLICA IDENTITY FULL;
-INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+DO $installed$
+BEGIN
+  INSERT INTO queen.version_history (version) SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'queen';
+END $installed$;
 
--- The release whose behaviour this database keeps. Without a row, it has today's.
+-- The release whose behaviour this database keeps. Without a row, it has today's. A restore or a subscription may add the
+-- same row again.
 CREATE TABLE queen.compatible_release (
-    release text CONSTRAINT compatible_release_pkey PRIMARY KEY
+    release text NOT NULL
 ) USING heap;
+CREATE INDEX compatible_release_idx ON queen.compatible_release (release);
+ALTER TABLE queen.compatible_release REPLICA IDENTITY FULL;
+
+-- The tables that a restore has loaded into this database (note_restore.sql). A dump does not contain these rows.
+CREATE TABLE queen.restored_table (
+    name text COLLATE "C" NOT NULL
+) USING heap;
+ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
 -- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
 -- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
@@ -1276,6 +1288,62 @@ COMMENT ON FUNCTION queen.actor() IS
 Example: SELECT queen.actor();';
 REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 
+-- functions/added_columns.sql
+
+-- queen.added_columns: reports the columns that an administrator has added to the tables of the extension. Internal:
+-- queen.verify and queen.status call this function.
+--
+-- A dump contains the values of such a column, but not its definition, so the restore fails to load the table. The
+-- library reads columns by position, and an added column takes the position that a later version may need.
+--
+-- Result: One row for each column. problem ends with the statement that removes it.
+-- Tables: None. The function reads PostgreSQL's catalog.
+-- Locks: None.
+CREATE FUNCTION queen.added_columns()
+    RETURNS TABLE (table_name text, problem text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_added_columns';
+
+COMMENT ON FUNCTION queen.added_columns() IS
+'Part of verify and status: reports the columns that an administrator has added to the tables of the extension.
+Example: SELECT * FROM queen.added_columns();';
+REVOKE ALL ON FUNCTION queen.added_columns() FROM PUBLIC;
+
+-- functions/background_problems.sql
+
+-- queen.background_problems: returns what keeps background work from running. Internal: queen.status calls this function.
+--
+-- Result: One row for each problem. kind is held_back or no_worker_slot, and problem gives the cause and the remedy.
+-- Tables: Those of queen.hold_reason.
+-- Locks: None.
+CREATE FUNCTION queen.background_problems()
+    RETURNS TABLE (kind text, problem text)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_background_problems';
+
+COMMENT ON FUNCTION queen.background_problems() IS
+'Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
+Example: SELECT * FROM queen.background_problems();';
+REVOKE ALL ON FUNCTION queen.background_problems() FROM PUBLIC;
+
+-- functions/begin_background_work.sql
+
+-- queen.begin_background_work: returns whether background work may run in this transaction. Internal: queen.record_counts
+-- calls this function.
+--
+-- Result: false during a restore, and on a logical subscriber.
+-- Tables: Those of queen.hold_reason.
+-- Locks: After true, a restore waits until the transaction ends.
+CREATE FUNCTION queen.begin_background_work()
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_begin_background_work';
+
+COMMENT ON FUNCTION queen.begin_background_work() IS
+'Part of record_counts: returns whether background work may run in this transaction.
+Example: SELECT queen.begin_background_work();';
+REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
+
 -- functions/cancel.sql
 
 -- queen.cancel: cancels a message, so that a consumer group does not process it.
@@ -1335,6 +1403,48 @@ COMMENT ON FUNCTION queen.cancel_timer(text, text, text) IS
 Example: SELECT queen.cancel_timer(''reminders'', ''invoice-7'');';
 REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 
+-- functions/compatibility.sql
+
+-- queen.compatibility: returns the earlier release whose behaviour this database has.
+--
+-- Result: '0.0.1', or NULL for the current behaviour.
+-- Errors: None.
+-- Tables: queen.compatible_release (read).
+-- Locks: None.
+CREATE FUNCTION queen.compatibility()
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_compatibility';
+
+COMMENT ON FUNCTION queen.compatibility() IS
+'Returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
+Example: SELECT queen.compatibility();';
+REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
+
+-- functions/compatibility_changed.sql
+
+-- queen.compatibility_changed: makes all sessions read queen.compatible_release again after the commit. Internal: only
+-- the trigger of that table calls this function.
+--
+-- The trigger also fires for a row that a restore or logical replication brings.
+--
+-- Errors: None.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.compatibility_changed()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_compatibility_changed';
+
+COMMENT ON FUNCTION queen.compatibility_changed() IS
+'Part of the table compatible_release: tells all sessions that it has changed.
+Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger';
+REVOKE ALL ON FUNCTION queen.compatibility_changed() FROM PUBLIC;
+
+CREATE TRIGGER compatibility_changed AFTER INSERT OR UPDATE OR DELETE ON queen.compatible_release
+    FOR EACH ROW EXECUTE FUNCTION queen.compatibility_changed();
+ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed;
+
 -- functions/configure.sql
 
 -- queen.configure: creates a queue, or changes its options.
@@ -1348,6 +1458,10 @@ REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 -- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
 -- refused until there is a key.
 --
+-- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
+-- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
+-- it may not change governance options of an existing queue, nor set deadLetterEffect.
+--
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
 --   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/sql.md lists all options with their
@@ -1355,7 +1469,7 @@ REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 --   mode     merge or replace.
 -- Result: All options of the queue with their values, as one JSON object.
 -- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
---         (unknown mode).
+--         (unknown mode); 42501 (queen_sidecar changes a governance option).
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
@@ -3238,6 +3352,27 @@ COMMENT ON FUNCTION queen.find_names(text, int) IS
 Example: SELECT queen.find_names(''ord'');';
 REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 
+-- functions/finish_restore.sql
+
+-- queen.finish_restore: accepts the extension's tables as they are, so that background work runs again. Only for superusers.
+--
+-- Call it after a restore that has left out tables, or after a logical subscription was dropped. A complete restore needs
+-- no call. The function moves each sequence past the stored ids, and forgets which tables were missing. Housekeeping then
+-- deletes the rows that refer to missing ones.
+--
+-- Errors: 55000 (a table is being loaded, or belongs to a logical subscription).
+-- Tables: All tables with ids of queues, partitions or groups, queen.dlq_event (read); queen.restored_table (deleted from).
+-- Locks: None.
+CREATE FUNCTION queen.finish_restore()
+    RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
+    AS 'MODULE_PATHNAME', 'queen_finish_restore';
+
+COMMENT ON FUNCTION queen.finish_restore() IS
+'Lets background work run again after an incomplete restore, or after a logical subscription was dropped.
+Example: SELECT queen.finish_restore();';
+REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
+
 -- functions/flush.sql
 
 -- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
@@ -3364,7 +3499,8 @@ BEGIN
             'dlq_plan dlq_effect dlq_approve dlq_run dlq_plan_status dlq_plan_records dlq_widen dlq_pause_plan dlq_resume_plan dlq_cancel_plan '
             'replay_plans run_replays'),
         (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant help')),
+        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant '
+            'compatibility set_compatibility help')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
@@ -3480,6 +3616,82 @@ COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
 Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
 
+-- functions/hold_reason.sql
+
+-- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
+-- src/tables/hold.rs calls this function.
+--
+-- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
+--
+-- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
+--         loaded yet) or sequence (subject is one that is behind the stored ids).
+-- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
+--         queen.parallel_cursor, queen.delivery (read).
+-- Locks: None.
+CREATE FUNCTION queen.hold_reason()
+    RETURNS TABLE (sign text, subject text)
+    LANGUAGE plpgsql VOLATILE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT 'subscription', s.subname::text
+      FROM pg_subscription_rel r
+      JOIN pg_subscription s ON s.oid = r.srsubid
+     WHERE (SELECT c.relnamespace FROM pg_class c WHERE c.oid = r.srrelid) = 'queen'::regnamespace
+     LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A dump has the tables of the release that wrote it. So expect a release's tables only if one of them, or a later one,
+    -- has been loaded.
+    RETURN QUERY
+    WITH dumped AS (
+        SELECT r.release, t.name, t.name IN (SELECT l.name FROM queen.restored_table l) AS is_loaded
+          FROM (VALUES ('{0,0,1}'::int[], '{cursor, dead_letter_record, dlq_event, dlq_tally, dlq_tally_filed, dropped_duplicate,
+                                            partition, queue, ready, replay_item, replay_plan, segment, subscription,
+                                            transaction_id, trimmed}'::text[]),
+                       ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
+                       ('{0,2,0}', '{compatible_release, version_history}')) r(release, names)
+         CROSS JOIN unnest(r.names) t(name))
+    SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
+      FROM dumped d
+     WHERE NOT d.is_loaded AND d.release <= (SELECT max(l.release) FROM dumped l WHERE l.is_loaded)
+    HAVING count(*) > 0;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
+    -- They load the positions of groups before any table that has a sequence.
+    RETURN QUERY
+    SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
+     UNION ALL
+    SELECT 'sequence', 'partition_pid_seq' FROM queen.partition_pid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.pid) FROM queen.partition t)
+     UNION ALL
+    SELECT 'sequence', 'dlq_event_seq_seq' FROM queen.dlq_event_seq_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.seq) FROM queen.dlq_event t)
+     UNION ALL
+    SELECT 'sequence', 'subscription_gid_seq' FROM queen.subscription_gid_seq s
+     WHERE CASE WHEN s.is_called THEN s.last_value < (SELECT max(t.gid) FROM queen.subscription t)
+                ELSE EXISTS (SELECT FROM queen.subscription t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
+     LIMIT 1;
+END
+$$;
+
+COMMENT ON FUNCTION queen.hold_reason() IS
+'Part of background work: looks for signs of a restore or of a logical subscription.
+Example: SELECT * FROM queen.hold_reason();';
+REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
+
 -- functions/maintain.sql
 
 -- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
@@ -3491,7 +3703,8 @@ REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM 
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
---         is true, and the call has changed nothing.
+--         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
+--         warning.
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
 -- Locks: Pushes, pops and acks never wait for the locks of this call.
@@ -3932,6 +4145,73 @@ Returns lease_id, messages and completed. Report failed messages with queen.nack
 Not allowed inside a transaction block.
 Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
+
+-- functions/note_restore.sql
+
+-- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
+-- function.
+--
+-- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
+-- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
+-- deleted first.
+--
+-- Tables: queen.restored_table (written, deleted from).
+-- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
+CREATE FUNCTION queen.note_restore()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_note_restore';
+
+COMMENT ON FUNCTION queen.note_restore() IS
+'Part of the extension''s tables: records which of them a restore has loaded. A trigger function, not to be called.
+Example: SELECT name FROM queen.restored_table;';
+REVOKE ALL ON FUNCTION queen.note_restore() FROM PUBLIC;
+
+-- Each table that hold_reason waits for has this trigger. The condition leaves out queen's own inserts, also those during a
+-- COPY into an application's table. processed_message, trace and trace_name have no trigger: consumers insert into them all
+-- the time, and no background work depends on their rows.
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.compatible_release FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.count_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dead_letter_record FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.delivery FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_event FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.partition FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.queue FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.ready FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_item FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_plan FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.segment FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.timer FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.transaction_id FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.trimmed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 
 -- functions/offset_before.sql
 
@@ -4677,7 +4957,7 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 --
 -- The function keeps one row a minute for 2 days, and one row for each quarter of an hour for 30 days. It does nothing if there
 -- is a row for this minute, or if another session is recording. If recording takes longer than 6 seconds, the function pauses
--- for ten times as long.
+-- for ten times as long. It records nothing during a restore, or on a logical subscriber.
 --
 -- Arguments:
 --   all_tenants  If true, record the counts of all tenants instead of the current one.
@@ -4701,7 +4981,7 @@ DECLARE
     began       timestamptz;
     all_counts  text;
 BEGIN
-    IF NOT pg_try_advisory_xact_lock(hashtextextended('queen.record_counts', 0)) THEN
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('queen.record_counts', 0)) OR NOT queen.begin_background_work() THEN
         RETURN;
     END IF;
     tenants := ARRAY(SELECT DISTINCT q.tenant FROM queen.queue q
@@ -4872,7 +5152,7 @@ BEGIN
             WHERE c.relnamespace OPERATOR(pg_catalog.=) 'queen'::pg_catalog.regnamespace
               AND c.relkind OPERATOR(pg_catalog.=) 'r' AND c.relname OPERATOR(pg_catalog.<>) 'dlq_event'
   LOOP
-    EXECUTE pg_catalog.format('CREATE TRIGGER refuse_truncate BEFORE TRUNCATE ON %s '
+    EXECUTE pg_catalog.format('CREATE OR REPLACE TRIGGER refuse_truncate BEFORE TRUNCATE ON %s '
                               'FOR EACH STATEMENT EXECUTE FUNCTION queen.refuse_truncate()', t);
   END LOOP;
 END $$;
@@ -5323,6 +5603,28 @@ COMMENT ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) I
 Example: SELECT * FROM queen.seek_preview(''orders'', ''billing'', to_end => true);';
 REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
 
+-- functions/set_compatibility.sql
+
+-- queen.set_compatibility: gives this database the behaviour of release 0.0.1, or the current one.
+--
+-- The choice applies to all tenants, and to all sessions from the commit on. Existing queues keep their options.
+--
+-- Arguments:
+--   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
+-- Result: The same as in queen.compatibility.
+-- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
+-- Tables: queen.compatible_release (inserted, deleted).
+-- Locks: May wait for another transaction that has called this function.
+CREATE FUNCTION queen.set_compatibility(release text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_set_compatibility';
+
+COMMENT ON FUNCTION queen.set_compatibility(text) IS
+'Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
+Example: SELECT queen.set_compatibility(NULL);';
+REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
+
 -- functions/set_subscription.sql
 
 -- queen.set_subscription: changes where a consumer group starts in partitions that it has not read yet.
@@ -5359,6 +5661,8 @@ REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
 --         created, so the differences between two calls are the messages that were pushed and processed in between.
 --         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
 --         up to 50 plans. The kinds are:
+--           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
+--           no_worker_slot  no background worker can start, because all max_worker_processes are in use
 --           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
 --                         (new ones, over the last ten minutes), owner and runbook
 --           paused        a paused consumer group; also by
@@ -5368,6 +5672,7 @@ REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
 --                         message
 --           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
 --           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--           added_column  a column that an administrator has added to a table of queen; text has the remedy
 --         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
 --         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
 --         not processed. group is null for a queue with messages that no group reads.
@@ -5405,6 +5710,8 @@ BEGIN
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
     item(urgency, since, item) AS (
+        SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
+         UNION ALL
         SELECT 1, f.first_failed_at, json_build_object(
                    'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
                    'since', f.first_failed_at,
@@ -5447,7 +5754,9 @@ BEGIN
                    JOIN queen.dead_letter_record r ON r.id = f.newest_id
                   WHERE q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt')
                     AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
-                  GROUP BY f.queue) u))
+                  GROUP BY f.queue) u)
+         UNION ALL
+        (SELECT 8, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
     SELECT json_build_object(
                'at', now,
                'totals', (SELECT json_build_object(
@@ -5702,7 +6011,8 @@ REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 --
 -- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
 -- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
--- pops would not find. The function changes nothing. Pushes, pops and acks can continue during the call.
+-- pops would not find. It also reports a restore that is not complete. The function changes nothing. Pushes, pops and
+-- acks can continue during the call.
 --
 -- Arguments:
 --   queue  Check only this queue.
@@ -5750,6 +6060,8 @@ DECLARE
   in_table bigint;
   in_index bigint;
 BEGIN
+  RETURN QUERY SELECT NULL::uuid, NULL::bigint, a.problem FROM queen.added_columns() a;
+
   FOR i IN
     SELECT c.relname AS name, t.relname AS of_table, coalesce(pg_get_expr(x.indpred, x.indrelid), 'true') AS condition,
            (SELECT string_agg(pg_get_indexdef(x.indexrelid, n, false), ', ' ORDER BY n)
@@ -6324,7 +6636,9 @@ COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at
-  FROM queen.maintenance_progress m;
+  FROM queen.maintenance_progress m
+ -- A logical subscriber has its own row and that of the publisher.
+ ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
 COMMENT ON VIEW queen.maintenance IS 'When automatic maintenance (retention and cleanup) last ran in this database, for all tenants.';
 COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all queues ended. NULL before the first one.';
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
@@ -6332,45 +6646,39 @@ COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 
 -- 90-revoke-default-rights.sql
 
--- Revokes all rights on the new objects from every role except their owner. ALTER DEFAULT PRIVILEGES may have granted
--- such rights when the objects were created. xtask/src/schema.rs moves the GRANT statements of the other files behind
--- this block, so that only the rights in these statements remain.
---
--- An update script must end with a copy of this block, followed by its GRANT statements. The block changes only objects
--- that this transaction has added to the extension. So rights that an administrator has granted since the installation
--- stay.
+-- Revokes all rights on the extension's objects from every role except their owner. ALTER DEFAULT PRIVILEGES may have
+-- granted such rights when the objects were created. xtask/src/schema.rs moves the GRANT statements of the other files
+-- behind this block, so that only the rights in these statements remain. An update runs both again, and then repeats
+-- what administrators have granted and revoked (update/frame.sql).
 DO $rights$
 DECLARE
     o record;
 BEGIN
     FOR o IN
+        WITH member AS (SELECT d.classid, d.objid FROM pg_catalog.pg_depend d
+                          JOIN pg_catalog.pg_extension e ON e.oid = d.refobjid
+                         WHERE d.deptype = 'e' AND e.extname = 'queen')
         SELECT x.kind, x.name,
                string_agg(DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, ', ') AS grantees
           FROM (SELECT 'SCHEMA' AS kind, n.nspname::text AS name, n.nspacl AS acl, n.nspowner AS owner
                   FROM pg_catalog.pg_namespace n
-                 WHERE n.nspname = 'queen' AND age(n.xmin) <= 0
+                 WHERE n.nspname = 'queen'
                 UNION ALL
                 SELECT CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid::regclass::text, c.relacl, c.relowner
-                  FROM pg_catalog.pg_class c
-                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e'
-                 WHERE c.relnamespace = 'queen'::regnamespace AND age(d.xmin) <= 0
+                  FROM pg_catalog.pg_class c JOIN member m ON m.classid = 'pg_class'::regclass AND m.objid = c.oid
                 UNION ALL
                 SELECT 'ROUTINE', p.oid::regprocedure::text, coalesce(p.proacl, acldefault('f', p.proowner)), p.proowner
-                  FROM pg_catalog.pg_proc p
-                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
-                 WHERE p.pronamespace = 'queen'::regnamespace AND age(d.xmin) <= 0
+                  FROM pg_catalog.pg_proc p JOIN member m ON m.classid = 'pg_proc'::regclass AND m.objid = p.oid
                 UNION ALL
                 SELECT 'TYPE', format_type(t.oid, NULL), t.typacl, t.typowner
-                  FROM pg_catalog.pg_type t
-                  JOIN pg_catalog.pg_depend d ON d.classid = 'pg_type'::regclass AND d.objid = t.oid AND d.deptype = 'e'
-                 WHERE t.typnamespace = 'queen'::regnamespace AND age(d.xmin) <= 0) x
+                  FROM pg_catalog.pg_type t JOIN member m ON m.classid = 'pg_type'::regclass AND m.objid = t.oid) x
          CROSS JOIN aclexplode(x.acl) a
                -- Let PUBLIC use the types, because users could otherwise not declare columns and arguments of these
                -- types.
          WHERE a.grantee <> x.owner AND (a.grantee <> 0 OR x.kind <> 'TYPE')
          GROUP BY x.kind, x.name
     LOOP
-        EXECUTE format('REVOKE ALL ON %s %s FROM %s', o.kind, o.name, o.grantees);
+        EXECUTE format('REVOKE ALL ON %s %s FROM %s CASCADE', o.kind, o.name, o.grantees);
     END LOOP;
 END
 $rights$;
@@ -6387,7 +6695,8 @@ GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator;
 GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
@@ -6469,6 +6778,7 @@ GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operat
 GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;

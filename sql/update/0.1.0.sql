@@ -22,11 +22,19 @@ UPDATE queen.replay_plan p SET queue = (
                               SELECT e.queue FROM queen.dlq_event e WHERE e.plan_id = p.plan_id AND e.queue IS NOT NULL) x
     HAVING count(*) = 1);
 
-ALTER TYPE queen.message ADD ATTRIBUTE failures int, ADD ATTRIBUTE deferrals int;
-ALTER TYPE queen.ack_result ADD ATTRIBUTE settled bigint;
-ALTER TYPE queen.stored_message
-    ADD ATTRIBUTE payload_bytes bigint, ADD ATTRIBUTE is_redacted boolean, ADD ATTRIBUTE page_cursor text;
-ALTER TYPE queen.dlq_audit_event ADD ATTRIBUTE login text;
+-- CASCADE extends users' tables that were created OF these types.
+ALTER TYPE queen.message ADD ATTRIBUTE failures int CASCADE, ADD ATTRIBUTE deferrals int CASCADE;
+ALTER TYPE queen.ack_result ADD ATTRIBUTE settled bigint CASCADE;
+ALTER TYPE queen.stored_message ADD ATTRIBUTE payload_bytes bigint CASCADE, ADD ATTRIBUTE is_redacted boolean CASCADE,
+                                ADD ATTRIBUTE page_cursor text CASCADE;
+ALTER TYPE queen.dlq_audit_event ADD ATTRIBUTE login text CASCADE;
+-- PostgreSQL has expanded the * in the bodies of these functions when they were created.
+FOR item IN SELECT p.oid::regprocedure AS signature, p.prorettype::regtype AS result FROM pg_proc p
+             WHERE p.prosqlbody IS NOT NULL
+               AND p.prorettype = ANY ('{queen.message, queen.ack_result, queen.stored_message, queen.dlq_audit_event}'::regtype[]) LOOP
+    RAISE WARNING 'function % returns the type %, which has new columns', item.signature, item.result
+          USING HINT = 'Run its CREATE OR REPLACE FUNCTION again, or it may return too few columns.';
+END LOOP;
 
 -- These views now call another function with their reader's rights. Whoever was granted a view gets its function.
 SELECT coalesce(changed_rights, '[]') || coalesce(jsonb_agg(jsonb_build_object(

@@ -73,6 +73,11 @@ IF added_columns IS NOT NULL THEN
           USING HINT = 'Drop them, because a dump cannot restore their tables.';
 END IF;
 
+IF getdatabaseencoding() <> 'UTF8' THEN
+    RAISE WARNING 'this database has the encoding %, in which queen handles only ASCII text', getdatabaseencoding()
+          USING HINT = 'Dump it, and restore it into a database with UTF8.';
+END IF;
+
 -- Take all locks at once, and give them back if one is not free. Otherwise a query that reads several of these
 -- relations could deadlock with the update. The short deadlock_timeout cancels autovacuum in time.
 SET LOCAL deadlock_timeout = '50ms';

@@ -45,7 +45,7 @@ pub static LAYOUTS: [Layout; 14] = [
     layout(c"dlq_tally_filed", 13, &[]),
     layout(c"parallel_cursor", 6, &[c"parallel_cursor_gid_pid_seq_idx"]),
     layout(c"delivery", 10, &[c"delivery_gid_pid_due_at_idx", c"delivery_lease_id_idx"]),
-    layout(c"compatible_release", 1, &[c"compatible_release_pkey"]),
+    layout(c"compatible_release", 1, &[c"compatible_release_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].

@@ -34,7 +34,8 @@ pub fn read() -> Compatibility {
 /// Stores the behaviour of this database. The table's trigger tells all backends.
 pub fn write(compatibility: Compatibility) {
     let statement = "WITH others AS (DELETE FROM queen.compatible_release WHERE release IS DISTINCT FROM $1) \
-                     INSERT INTO queen.compatible_release (release) SELECT $1 WHERE $1 IS NOT NULL ON CONFLICT DO NOTHING";
+                     INSERT INTO queen.compatible_release (release) SELECT $1 WHERE $1 IS NOT NULL \
+                     AND NOT EXISTS (SELECT FROM queen.compatible_release WHERE release = $1)";
     spi::execute("setting the compatibility", statement, &[compatibility.release().into()]);
 }
 

@@ -56,3 +56,10 @@ fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
         }
     }
 }
+
+#[test]
+fn a_dump_of_0_1_0_needs_only_a_plain_restore() {
+    let database = shared_cluster().empty_database();
+    assert_eq!(load_frozen_dump("0.1.0", &database), [""; 0]);
+    check("check", &database, &["--expect", frozen("0.1.0", "expect.json").to_str().expect("a path")]);
+}

@@ -103,3 +103,33 @@ fn the_program_of_the_packages_updates_all_databases_and_goes_on_after_a_failure
     let version = |database| cluster.psql(database, "SELECT extversion FROM pg_extension WHERE extname = 'queen'");
     assert_eq!([&*broken, &odd, "template1"].map(version), ["0.1.0", CURRENT, CURRENT]);
 }
+
+#[test]
+fn revoked_memberships_and_storage_parameters_stay() {
+    let cluster = Cluster::start();
+    let database = database_of(&cluster, "0.1.0");
+    cluster.psql(
+        &database,
+        "REVOKE queen_consumer FROM queen_admin; REVOKE SET ON PARAMETER queen.actor FROM queen_sidecar;
+         ALTER TABLE queen.cursor SET (fillfactor = 70)",
+    );
+    cluster.psql(&database, UPDATE);
+    let state = "SELECT pg_has_role('queen_admin', 'queen_consumer', 'USAGE'),
+                        has_parameter_privilege('queen_sidecar', 'queen.actor', 'SET'), 'fillfactor=70' = ANY (reloptions)
+                   FROM pg_class WHERE oid = 'queen.cursor'::regclass";
+    assert_eq!(cluster.psql(&database, state), "f|f|t");
+}
+
+#[test]
+fn users_of_a_type_with_new_columns_are_extended_or_named() {
+    let cluster = shared_cluster();
+    let database = database_of(cluster, "0.0.1");
+    cluster.psql(
+        &database,
+        "CREATE TABLE kept OF queen.message;
+         CREATE FUNCTION take() RETURNS SETOF queen.message BEGIN ATOMIC SELECT * FROM queen.pop('q', 'g'); END",
+    );
+    let output = cluster.try_psql(&database, UPDATE);
+    assert!(stderr(&output).contains("function public.take() returns the type queen.message"), "{}", stderr(&output));
+    assert_eq!(cluster.psql(&database, "SELECT count(failures) FROM kept"), "0");
+}

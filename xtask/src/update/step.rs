@@ -12,7 +12,13 @@ const ROW_CHANGE: &[&str] = &["INSERT INTO", "DELETE FROM"];
 
 /// Returns whether a statement of the install script belongs to a step. The others run again in every update.
 pub fn covers(statement: &Statement) -> bool {
-    [TABLE_OR_TYPE, INDEX, ROW_CHANGE].iter().any(|kind| statement.name_after(kind).is_some())
+    [TABLE_OR_TYPE, ROW_CHANGE].iter().any(|kind| statement.name_after(kind).is_some()) || is_index_or_tuning(statement)
+}
+
+/// These statements run only if they have changed, so an administrator's own storage parameters stay.
+fn is_index_or_tuning(statement: &Statement) -> bool {
+    statement.name_after(INDEX).is_some()
+        || (statement.starts_with("ALTER TABLE ") && statement.words.contains(" SET ("))
 }
 
 /// Returns the PL/pgSQL statements that give a database of the script `old` the tables, types and indexes of `new`.
@@ -43,7 +49,7 @@ pub fn between(old: &[Statement], new: &[Statement], by_hand: &str) -> String {
     // The install script also inserts and deletes rows to allocate pages. That must not touch tables with users' rows.
     let after = new
         .iter()
-        .filter(|s| s.name_after(ROW_CHANGE).is_some_and(is_new) || (s.name_after(INDEX).is_some() && !is_in(old, s)));
+        .filter(|s| s.name_after(ROW_CHANGE).is_some_and(is_new) || (is_index_or_tuning(s) && !is_in(old, s)));
     let after: Vec<String> = after.map(|s| s.text.clone()).collect();
     format!("{}{by_hand}{}", super::joined(&before), super::joined(&after))
 }
