@@ -1979,7 +1979,6 @@ CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT N
     RETURNS TABLE (label text, value text)
     LANGUAGE plpgsql VOLATILE ROWS 10
     SET search_path = pg_catalog, pg_temp
-    SET transaction_read_only = on
     AS $$
 DECLARE
     effect   record;
@@ -2010,8 +2009,15 @@ BEGIN
             RAISE EXCEPTION 'the function % of the option deadLetterEffect must be SECURITY DEFINER', function
                   USING ERRCODE = '42501', HINT = format('ALTER FUNCTION %s SECURITY DEFINER', function);
         END IF;
-        RETURN QUERY EXECUTE format('SELECT e.label::text, e.value::text FROM %s($1) e (label, value) LIMIT 10', function::oid::regproc)
-               USING effect.messages;
+        -- The handler makes this block a subtransaction, at whose end PostgreSQL restores the caller's right to write.
+        -- A SET clause of the function would be simpler, but PostgreSQL 16 and later refuse it for this setting.
+        BEGIN
+            SET LOCAL transaction_read_only = on;
+            RETURN QUERY EXECUTE format('SELECT e.label::text, e.value::text FROM %s($1) e (label, value) LIMIT 10', function::oid::regproc)
+                   USING effect.messages;
+        EXCEPTION WHEN OTHERS THEN
+            RAISE;
+        END;
     END LOOP;
 END
 $$;
