@@ -227,8 +227,8 @@ $$;
 
 -- Removes from a JSON text the escapes \u0000 and halves of surrogate pairs. Payloads may contain them, but PostgreSQL's
 -- functions for JSON fail if such a text is anywhere in the value.
-CREATE FUNCTION queen_shards.remove_invalid_escapes(json text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
-    SELECT regexp_replace(json, '(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\u(?:0000|d[89a-f]..)', '\1', 'gi')
+CREATE FUNCTION queen_shards.remove_invalid_escapes("json" text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT regexp_replace($1, '(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\u(?:0000|d[89a-f]..)', '\1', 'gi')
 $$;
 
 -- Returns the shard of each item of a JSON array. `key` is the key of the items that contains the queue or the partition id.

@@ -58,6 +58,10 @@ fn the_examples_of_the_documents_print_the_same() {
             Box::leak(Box::new(Cluster::start_with(&[("queen.default_parallel", default_parallel(release))])));
         let mut pages: Vec<_> = fs::read_dir(frozen(release, "examples")).expect("examples").flatten().collect();
         pages.sort_by_key(fs::DirEntry::file_name);
+        if cluster.psql(SUPERUSER, "SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'") == "0" {
+            queen_tests::report_missing_program("The examples with a router need PL/Proxy.");
+            pages.retain(|page| page.file_name() != "scale-out.txt");
+        }
         let run = |page: &fs::DirEntry| {
             let blocks = markdown::blocks(&fs::read_to_string(page.path()).expect("a page"));
             let name = page.file_name().into_string().expect("a name");
@@ -66,6 +70,13 @@ fn the_examples_of_the_documents_print_the_same() {
         assert_listed(release, "examples.txt", &changed_lines(&pages.iter().map(run).collect::<String>()));
         assert_eq!(queen_tests::defects(&cluster.log()), [""; 0]);
     }
+}
+
+/// The layer shards needs PL/Proxy, so it does not run on every version of PostgreSQL. This test does.
+#[test]
+fn a_database_can_become_a_shard() {
+    let database = shared_cluster().fresh_database_blocking();
+    shared_cluster().psql(&database, "CREATE EXTENSION queen_shards; SELECT queen_shards.set_shard(0, shards => 2)");
 }
 
 #[test]

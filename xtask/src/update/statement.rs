@@ -19,8 +19,9 @@ impl Statement {
     }
 
     /// Returns the arguments and the result of a function or procedure.
-    pub fn signature(&self) -> &str {
-        self.words.split(" LANGUAGE ").next().unwrap_or_default()
+    pub fn signature(&self) -> String {
+        // A name needs quotes once PostgreSQL makes it a keyword, but stays the same name.
+        self.words.split(" LANGUAGE ").next().unwrap_or_default().replace('"', "")
     }
 
     /// Returns the names of the columns that a `CREATE TABLE` lists.
