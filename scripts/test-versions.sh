@@ -33,6 +33,9 @@ if [ $compile_only = yes ]; then
     exit
 fi
 
+# conda-forge has no PL/Proxy, so the examples with a router are left out, also in a CI.
+unset CI
+
 # The servers lie outside of the checkout, because PostgreSQL's user may not be allowed to read it.
 servers=$(mktemp -d /tmp/queen-versions-XXXXXX)
 trap 'rm -rf "$servers"' EXIT
