@@ -130,8 +130,8 @@ BEGIN
     SELECT p.pubname INTO publication FROM pg_catalog.pg_publication p WHERE p.puballtables LIMIT 1;
     IF publication IS NOT NULL THEN
         RAISE WARNING 'publication "%" is FOR ALL TABLES and publishes the tables of schema queen', publication
-              USING DETAIL = 'After the first push, subscribers without the extension stop replicating all tables.',
-                    HINT = 'Run CREATE EXTENSION queen on each subscriber before the first push, or publish FOR TABLES IN SCHEMA without schema queen.';
+              USING DETAIL = 'Subscribers without the extension stop replicating all tables.',
+                    HINT = 'Run CREATE EXTENSION queen and ALTER SUBSCRIPTION ... REFRESH PUBLICATION on each subscriber, or publish FOR TABLES IN SCHEMA without schema queen.';
     END IF;
 END
 $publication$;
