@@ -131,7 +131,7 @@ BEGIN
     IF publication IS NOT NULL THEN
         RAISE WARNING 'publication "%" is FOR ALL TABLES and publishes the tables of schema queen', publication
               USING DETAIL = 'Subscribers without the extension stop replicating all tables.',
-                    HINT = 'Run CREATE EXTENSION queen and ALTER SUBSCRIPTION ... REFRESH PUBLICATION on each subscriber, or publish FOR TABLES IN SCHEMA without schema queen.';
+                    HINT = 'Run CREATE EXTENSION queen on each subscriber and refresh its subscription, or publish FOR TABLES IN SCHEMA without schema queen.';
     END IF;
 END
 $publication$;
