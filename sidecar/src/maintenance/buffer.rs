@@ -3,8 +3,10 @@
 //! - [`Buffer::append`] returns only when the pushes are synced to disk.
 //! - Buffered messages are numbered consecutively, so counting them needs only the first and the last buffered push.
 
-use super::old_buffer::OldBuffer;
+mod old_buffer;
+
 use crate::http::tenant::Tenant;
+use old_buffer::OldBuffer;
 use parking_lot::Mutex;
 use redb::{CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, backends::FileBackend};
 use std::fs::{DirBuilder, File};

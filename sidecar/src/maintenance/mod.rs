@@ -7,7 +7,6 @@
 //!   restart.
 
 mod buffer;
-mod old_buffer;
 mod resend;
 
 pub use buffer::{BufferedPush, Error};

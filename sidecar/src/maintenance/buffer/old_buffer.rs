@@ -8,7 +8,7 @@
 //!
 //! Numbers are little-endian.
 
-use super::buffer::BufferedPush;
+use super::BufferedPush;
 use crate::http::tenant::Tenant;
 use std::fs::{self, File, TryLockError};
 use std::io::{Error, ErrorKind, Result};
@@ -131,7 +131,7 @@ fn record(bytes: &[u8]) -> Option<(BufferedPush, &[u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::buffer::Buffer;
+    use super::super::Buffer;
     use super::*;
     use tempfile::tempdir;
 
