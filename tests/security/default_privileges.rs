@@ -51,18 +51,20 @@ fn assert_same_lines(usual: &str, with_defaults: &str) {
     assert_eq!(only(&with_defaults, &usual), only(&usual, &with_defaults));
 }
 
-/// Every update script ends with the statements of `90-revoke-default-rights.sql`. They must keep rights that the owner of the
-/// database has granted.
 #[tokio::test]
 async fn an_update_keeps_rights_granted_after_the_installation() {
     let cluster = shared_cluster();
-    let admin = cluster.client(&cluster.fresh_database().await).await;
+    let fresh = cluster.client(&cluster.fresh_database().await).await;
+    let updated = cluster.client(&cluster.empty_database()).await;
+    rows(&updated, "CREATE EXTENSION queen VERSION '0.1.0'").await;
     cluster.create_login("dashboard", &[]);
-    rows(&admin, "GRANT USAGE ON SCHEMA queen TO dashboard; GRANT SELECT ON queen.queues TO dashboard").await;
-    let before = surface(&admin).await;
-    assert!(before.contains("TO dashboard queen_sidecar queen_viewer"), "{before}");
-    rows(&admin, include_str!("../../sql/90-revoke-default-rights.sql")).await;
-    assert_eq!(surface(&admin).await, before);
+    for admin in [&fresh, &updated] {
+        rows(admin, "GRANT USAGE ON SCHEMA queen TO dashboard; GRANT SELECT ON queen.queues TO dashboard").await;
+    }
+    rows(&updated, "ALTER EXTENSION queen UPDATE").await;
+    let expected = surface(&fresh).await;
+    assert!(expected.contains("TO dashboard queen_sidecar queen_viewer"), "{expected}");
+    assert_same_lines(&expected, &surface(&updated).await);
 }
 
 #[tokio::test]
