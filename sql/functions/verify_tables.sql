@@ -28,6 +28,16 @@ DECLARE
 BEGIN
   RETURN QUERY SELECT NULL::uuid, NULL::bigint, a.problem FROM queen.added_columns() a;
 
+  -- Only dumps of 0.0.1 lack the table timer.
+  IF (SELECT bool_or(l.name = 'segment') AND NOT bool_or(l.name = 'timer') FROM queen.restored_table l) THEN
+    RETURN QUERY SELECT NULL::uuid, NULL::bigint,
+      'a dump of queen 0.0.1 was restored without its version. Messages and positions are whole, but its leases cannot be renewed, '
+      'audit events have a wrong login, plans lack their queue, grants on functions and rows of the type queen.message may be '
+      'missing, and its defaults do not apply. Restore again after CREATE EXTENSION queen VERSION ''0.0.1'', or accept this with '
+      'SELECT queen.finish_restore()'
+     WHERE NOT EXISTS (SELECT FROM queen.hold_reason());
+  END IF;
+
   FOR i IN
     SELECT c.relname AS name, t.relname AS of_table, coalesce(pg_get_expr(x.indpred, x.indrelid), 'true') AS condition,
            (SELECT string_agg(pg_get_indexdef(x.indexrelid, n, false), ', ' ORDER BY n)

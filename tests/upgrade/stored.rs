@@ -50,6 +50,12 @@ fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
         let expected = cluster.psql(&updated, state);
         assert!(expected.lines().count() > 100, "{expected}");
         assert_eq!(cluster.psql(&plain, state), expected);
+
+        let losses = "SELECT count(*) FROM queen.verify() WHERE problem LIKE '%restored without its version%'";
+        assert_eq!(cluster.psql(&updated, losses), "0");
+        assert_eq!(cluster.psql(&plain, losses), if release == "0.0.1" { "1" } else { "0" });
+        cluster.psql(&plain, "SELECT queen.finish_restore()");
+        assert_eq!(cluster.psql(&plain, losses), "0");
         for database in [&plain, &updated] {
             let hold = cluster.psql(database, "SELECT problem FROM queen.background_problems()");
             assert_eq!(hold, "", "background work is held back after the restore of {release}");
