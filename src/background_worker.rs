@@ -12,7 +12,10 @@
 //! the launcher starts another one.
 #![allow(unsafe_code)]
 
-use crate::broker::{choose_partitions, maintenance, replay_plan, timer};
+use crate::broker::consume::choose_partitions;
+use crate::broker::dead_letters::plan;
+use crate::broker::produce::timer;
+use crate::broker::queues::maintenance;
 use crate::pg::lock_timeout::with_lock_timeout;
 use crate::pg::worker::{self, Worker};
 use crate::pg::{extension_version, schedule};
@@ -170,6 +173,6 @@ pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
 /// maintenance or the next replay of dead letters is due.
 fn work() -> Duration {
     let maintenance = maintenance::step();
-    let replays = replay_plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));
+    let replays = plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));
     replays.map_or(maintenance, |wait| wait.min(maintenance))
 }

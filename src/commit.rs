@@ -1,7 +1,9 @@
 //! Tells PostgreSQL which functions of the broker to call at the end of transactions and savepoints.
 
-use crate::broker::message::TransactionPhase;
-use crate::broker::{pause, pending, segment_cache};
+use crate::broker::consume::segment_cache;
+use crate::broker::groups::pause;
+use crate::broker::produce::message::TransactionPhase;
+use crate::broker::produce::pending;
 use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::pg::transaction::{self, Callbacks};

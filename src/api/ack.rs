@@ -1,9 +1,9 @@
 //! SQL functions that acknowledge messages.
 
 use crate::api::arguments;
-use crate::broker::ack_batch::{self, Acknowledged};
-use crate::broker::lease;
-use crate::broker::settle::Ack;
+use crate::broker::settle::ack_batch::{self, Acknowledged};
+use crate::broker::settle::acks::Ack;
+use crate::broker::settle::lease;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;

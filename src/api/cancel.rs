@@ -1,7 +1,7 @@
 //! The SQL function that cancels single messages.
 
 use crate::api::arguments;
-use crate::broker::cancel;
+use crate::broker::settle::cancel;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;

@@ -1,8 +1,8 @@
 //! SQL functions that count a queue's pending, leased and processed messages, and show the lag of its groups.
 
 use crate::api::arguments;
-use crate::broker::depth::{self, Depth};
-use crate::broker::group_lag::{self, WorstFilter};
+use crate::broker::inspect::depth::{self, Depth};
+use crate::broker::inspect::group_lag::{self, WorstFilter};
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{NoArguments, arguments};

@@ -2,7 +2,7 @@
 
 use crate::api::arguments;
 use crate::api::payloads::{PayloadArguments, Payloads};
-use crate::broker::dead_letter_view::{PayloadReader, Redaction};
+use crate::broker::dead_letters::view::{PayloadReader, Redaction};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Timestamp, arguments};

@@ -1,6 +1,6 @@
 //! SQL functions that delete dead letters.
 
-use crate::broker::delete_dead_letters;
+use crate::broker::dead_letters::delete;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
@@ -17,7 +17,7 @@ arguments! {
 }
 
 pub fn dlq_delete(call: &Call, args: DlqDeleteArguments<'_>) -> Result<Datum> {
-    let deleted = delete_dead_letters::of_message(settings::tenant()?, args.partition_id, args.transaction_id)?;
+    let deleted = delete::of_message(settings::tenant()?, args.partition_id, args.transaction_id)?;
     Ok(call.value(Value::Int8(deleted)))
 }
 
@@ -28,7 +28,7 @@ arguments! {
 }
 
 pub fn dlq_delete_row(call: &Call, args: DlqDeleteRowArguments) -> Result<Datum> {
-    Ok(call.value(Value::Int8(delete_dead_letters::one(settings::tenant()?, args.dlq_id))))
+    Ok(call.value(Value::Int8(delete::one(settings::tenant()?, args.dlq_id))))
 }
 
 arguments! {
@@ -40,6 +40,6 @@ arguments! {
 
 pub fn dlq_purge(call: &Call, args: DlqPurgeArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
-    let deleted = delete_dead_letters::of_queue(settings::tenant()?, args.queue, args.consumer_group);
+    let deleted = delete::of_queue(settings::tenant()?, args.queue, args.consumer_group);
     Ok(call.value(Value::Int8(deleted)))
 }

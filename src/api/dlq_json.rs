@@ -2,7 +2,7 @@
 
 use crate::api::arguments;
 use crate::api::dlq::{FilterArguments, PageArguments, list, redaction};
-use crate::broker::dead_letter_view::{PayloadReader, VisiblePayload};
+use crate::broker::dead_letters::view::{PayloadReader, VisiblePayload};
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;

@@ -1,8 +1,8 @@
 //! SQL functions that push a dead letter to a queue again, unchanged (move) or with a corrected payload (repair).
 
-use crate::broker::encryption::Opener;
-use crate::broker::replay::{Destination, replay};
-use crate::broker::replay_plan::repair;
+use crate::broker::dead_letters::plan::repair;
+use crate::broker::dead_letters::replay::{Destination, replay};
+use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Json, arguments};

@@ -1,9 +1,9 @@
 //! SQL functions that seek, drop, pause and resume consumer groups.
 
 use crate::api::arguments;
-use crate::broker::drop_group::{self, Remains};
-use crate::broker::pause;
-use crate::broker::seek::{self, Target};
+use crate::broker::groups::drop::{self, Remains};
+use crate::broker::groups::pause;
+use crate::broker::groups::seek::{self, Target};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Timestamp, arguments};
@@ -98,7 +98,7 @@ pub fn drop_consumer_group(call: &Call, args: DropConsumerGroupArguments<'_>) ->
     names::check_group(args.consumer_group)?;
     let remains = if args.delete_metadata.unwrap_or(true) { Remains::Nothing } else { Remains::Subscription };
     let (tables, tenant) = (Tables::default(), settings::tenant()?);
-    let deleted = drop_group::drop_group(&tables, tenant, args.consumer_group, args.queue, remains)?;
+    let deleted = drop::drop_group(&tables, tenant, args.consumer_group, args.queue, remains)?;
     Ok(call.value(Value::Int8(deleted)))
 }
 

@@ -1,8 +1,8 @@
 //! SQL functions that acknowledge all messages of a lease, and that release and extend leases.
 
 use crate::api::arguments;
-use crate::broker::lease::{self, Renewed};
-use crate::broker::settle;
+use crate::broker::settle::acks;
+use crate::broker::settle::lease::{self, Renewed};
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
@@ -21,7 +21,7 @@ arguments! {
 }
 
 pub fn ack_lease(call: &Call, args: LeaseArguments) -> Result<Datum> {
-    let completed = settle::whole_lease(&Tables::default(), settings::tenant()?, args.lease_id)?;
+    let completed = acks::whole_lease(&Tables::default(), settings::tenant()?, args.lease_id)?;
     Ok(call.value(Value::Int8(completed)))
 }
 

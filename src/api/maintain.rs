@@ -1,9 +1,9 @@
 //! SQL functions that run maintenance, which deletes expired messages and unused rows.
 
 use crate::api::arguments;
-use crate::broker::maintenance;
-use crate::broker::maintenance::Tidied;
-use crate::broker::retention::Removed;
+use crate::broker::queues::maintenance;
+use crate::broker::queues::maintenance::Tidied;
+use crate::broker::queues::retention::Removed;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};

@@ -2,10 +2,10 @@
 
 use crate::api::arguments;
 use crate::api::payloads::{PayloadArguments, Payloads};
-use crate::broker::browse::{self, MessageFilter, Place, StoredMessage};
-use crate::broker::encryption::Opener;
-use crate::broker::message_redaction::{Redacted, redacted};
-use crate::broker::message_status::MessageStatus;
+use crate::broker::inspect::browse::{self, MessageFilter, Place, StoredMessage};
+use crate::broker::inspect::message_redaction::{Redacted, redacted};
+use crate::broker::inspect::status::MessageStatus;
+use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Timestamp, arguments};

@@ -1,6 +1,6 @@
 //! The SQL function `due_json`, which tells the sidecar when each of its long polls may find a message.
 
-use crate::broker::next_delivery;
+use crate::broker::consume::next_delivery;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;

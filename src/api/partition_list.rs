@@ -1,7 +1,7 @@
 //! SQL function that lists the partitions of a queue.
 
 use crate::api::arguments;
-use crate::broker::partition_list::{ListedPartition, PartitionList, Sort};
+use crate::broker::inspect::partition_list::{ListedPartition, PartitionList, Sort};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;

@@ -1,11 +1,11 @@
 //! SQL functions that deliver messages to consumers.
 
 use crate::api::arguments;
-use crate::broker::choose_partitions::Search;
-use crate::broker::claim::{Batch, ClaimRequest};
-use crate::broker::encryption::Opener;
-use crate::broker::pop_notices;
-use crate::broker::segment_cache;
+use crate::broker::consume::choose_partitions::Search;
+use crate::broker::consume::claim::{Batch, ClaimRequest};
+use crate::broker::consume::pop_notices;
+use crate::broker::consume::segment_cache;
+use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;

@@ -1,9 +1,9 @@
 //! SQL functions that push messages.
 
-use crate::broker::message::{Push, TransactionPhase, UniqueUntil};
-use crate::broker::pending;
-use crate::broker::push::{check_payload_size, push_at_commit, push_now};
-use crate::broker::timer;
+use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
+use crate::broker::produce::pending;
+use crate::broker::produce::push::{check_payload_size, push_at_commit, push_now};
+use crate::broker::produce::timer;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Interval, Json, Jsonb, NoArguments, Timestamp, arguments};

@@ -1,7 +1,7 @@
 //! SQL functions that configure and drop queues.
 
-use crate::broker::configure_queue::{Governance, configure as configure_queue};
-use crate::broker::drop_queue::drop_queue as drop_queue_by_name;
+use crate::broker::queues::configure::{Governance, configure as configure_queue};
+use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};

@@ -1,7 +1,7 @@
 //! SQL functions that approve, run and change replay plans: lists of dead letters to push again at a limited rate.
 
 use crate::api::arguments;
-use crate::broker::replay_plan::{run_due_plan, take_step};
+use crate::broker::dead_letters::plan::{run_due_plan, take_step};
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, arguments};

@@ -3,9 +3,9 @@
 
 use crate::api::arguments;
 use crate::api::messages::{ContentReader, parse_status, place};
-use crate::broker::browse::{self, MessageFilter};
-use crate::broker::find_message::find_by_any_id;
-use crate::broker::tail;
+use crate::broker::inspect::browse::{self, MessageFilter};
+use crate::broker::inspect::find_message::find_by_any_id;
+use crate::broker::inspect::tail;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Timestamp, arguments};

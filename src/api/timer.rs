@@ -3,7 +3,7 @@
 
 use crate::api::arguments;
 use crate::api::messages::{ContentReader, StoredContent};
-use crate::broker::timer::{self, Applied};
+use crate::broker::produce::timer::{self, Applied};
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, arguments};

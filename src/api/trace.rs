@@ -1,9 +1,9 @@
 //! SQL functions that write, read and delete traces, the notes that consumers attach to messages.
 
 use crate::api::arguments;
-use crate::broker::message::new_message_ids;
-use crate::broker::push::check_size;
-use crate::broker::settle::partition_of;
+use crate::broker::produce::message::new_message_ids;
+use crate::broker::produce::push::check_size;
+use crate::broker::settle::acks::partition_of;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;

@@ -2,7 +2,7 @@
 
 use crate::api::ack::check_statuses;
 use crate::api::timer;
-use crate::broker::message::new_message_ids;
+use crate::broker::produce::message::new_message_ids;
 use crate::broker::transaction::{Done, Undone, run};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;

@@ -1,7 +1,7 @@
 //! SQL functions that check and decode stored data.
 
-use crate::broker::append::SEGMENT_BYTES;
-use crate::broker::verify;
+use crate::broker::inspect::verify;
+use crate::broker::produce::append::SEGMENT_BYTES;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;

@@ -1,7 +1,8 @@
 //! SQL procedures that wait until a consumer group may find a message in a queue, or in one of several queues.
 
 use crate::api::arguments;
-use crate::broker::{next_delivery, timer};
+use crate::broker::consume::next_delivery;
+use crate::broker::produce::timer;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;

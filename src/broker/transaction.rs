@@ -1,11 +1,11 @@
 //! Pushes, acknowledges, schedules and cancels messages in one call: either all operations succeed, or none has an
 //! effect.
 
-use crate::broker::ack_batch::settle_all;
-use crate::broker::append::append;
-use crate::broker::message::{Push, TransactionPhase};
-use crate::broker::push;
-use crate::broker::timer::{self, Applied};
+use crate::broker::produce::append::append;
+use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::broker::produce::push;
+use crate::broker::produce::timer::{self, Applied};
+use crate::broker::settle::ack_batch::settle_all;
 use crate::error::Error;
 use crate::pg::clock;
 use crate::pg::subtransaction::{Failure, attempt};

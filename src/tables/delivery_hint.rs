@@ -1,5 +1,5 @@
 //! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
-//! messages, and from which time on. Only `broker/delivery_hints.rs` writes to the table `ready`.
+//! messages, and from which time on. Only `broker/consume/delivery_hints.rs` writes to the table `ready`.
 //!
 //! While an old snapshot blocks VACUUM, deleted rows pile up in the table `ready` and slow down index scans. To skip
 //! deleted rows, each backend remembers the timestamp of a group's oldest remaining row, and starts its next index scan

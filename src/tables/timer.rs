@@ -1,5 +1,5 @@
 //! Stores timers. A timer is a row with a scheduled message, which queen pushes to its queue at a later time. The
-//! module `broker/timer.rs` validates a timer's key, delivery time and payload before it calls this module.
+//! module `broker/produce/timer.rs` validates a timer's key, delivery time and payload before it calls this module.
 
 use crate::pg::clock;
 use crate::pg::spi::{self, Prepared, uuid};

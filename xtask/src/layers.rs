@@ -46,7 +46,7 @@ const RULES: [Rules; 2] = [
         reserved: &[Reserved {
             module: "tables::delivery_hint",
             functions: &["insert", "delete"],
-            user: "broker::delivery_hints",
+            user: "broker::consume::delivery_hints",
             reason: "a missing hint hides messages",
         }],
     },

@@ -1,0 +1,146 @@
+//! Pops from all queues whose options `namespace` and `task` match the client's request.
+//!
+//! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
+
+use crate::broker::consume::choose_partitions::Search;
+use crate::error::Result;
+use crate::pg::invalidation::list_generation;
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::tables::delivery_hint;
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{self, Subscription};
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+
+/// Maximum number of queues to which one pop subscribes a new group, because each subscription takes two locks, and
+/// PostgreSQL's lock table is small.
+const MAX_FIRST_CONTACTS: usize = 500;
+/// Maximum number of pairs of a queue and a group that a backend caches, unless one pop matches more queues.
+const MAX_CACHED: usize = 20_000;
+
+/// The queues whose options `namespace` and `task` match a pop's filter, each with the pop's consumer group, sorted by
+/// group id.
+type Members = Rc<Vec<(Queue, Subscription)>>;
+
+/// Key of a cached list of queues: the tenant, the wanted queue options `namespace` and `task`, and the consumer
+/// group's name.
+type Key = (u128, Option<String>, Option<String>, String);
+
+#[derive(Default)]
+struct Cache {
+    /// The value of the change counter [`list_generation`] just before the cached queues were read. If
+    /// [`list_generation`] has changed, the cached queues are outdated.
+    generation: u64,
+    /// The id of the queue that was the newest in the database when this cache was filled.
+    newest_qid: i64,
+    entries: HashMap<Key, Members>,
+}
+
+thread_local! {
+    static CACHE: RefCell<Cache> = RefCell::default();
+    /// A counter that rotates which queue a pop tries first. The counter that selects a pop's first queue starts at the
+    /// backend's process id, so that the pops of different sessions begin with different queues.
+    static TURN: Cell<usize> = Cell::new(std::process::id() as usize);
+}
+
+fn cached(tables: &Tables, key: &Key) -> Option<Members> {
+    let generation = list_generation();
+    // The cached list of queues is outdated as soon as any session creates a queue. Query the table of queues for new
+    // ones, because a commit can wake this pop before the commit's cache invalidation arrives.
+    let newest_qid = queue::newest(tables);
+    CACHE.with_borrow(|cache| {
+        let current = cache.generation == generation && cache.newest_qid == newest_qid;
+        cache.entries.get(key).filter(|_| current).cloned()
+    })
+}
+
+/// Stores a cache entry, unless the cache was invalidated while the entry's queues were being read.
+fn store(generation: u64, newest_qid: i64, key: Key, members: &Members) {
+    if list_generation() != generation {
+        return;
+    }
+    CACHE.with_borrow_mut(|cache| {
+        let size: usize = cache.entries.values().map(|members| members.len() + 1).sum();
+        if cache.generation != generation || cache.newest_qid != newest_qid || size + members.len() > MAX_CACHED {
+            *cache = Cache { generation, newest_qid, entries: HashMap::new() };
+        }
+        cache.entries.insert(key, members.clone());
+    });
+}
+
+impl Search<'_> {
+    /// Pops from the queues whose options `namespace` and `task` have the given values. If the argument `namespace` or
+    /// `task` is `None`, queues are not filtered by that option.
+    ///
+    /// A consumer group's first pop subscribes it to all queues whose options `namespace` and `task` have the requested
+    /// values. Each pop begins with a different queue, so that a busy queue does not delay the messages of other
+    /// queues.
+    pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
+        let key = (tenant, namespace.map(str::to_owned), task.map(str::to_owned), self.group.to_owned());
+        let members = match cached(self.tables, &key) {
+            Some(members) => members,
+            None => self.members(key)?,
+        };
+        for (_, group) in members.iter() {
+            self.check_conflation(group)?;
+        }
+        let turn = TURN.get();
+        TURN.set(turn.wrapping_add(1));
+        let first = turn.checked_rem(members.len()).unwrap_or_default();
+        for part in [&members[first..], &members[..first]] {
+            self.first_with_hints(part)?;
+        }
+        Ok(())
+    }
+
+    /// Claims messages from the queues in `members` in order, until the pop has enough messages. Skips queues in which
+    /// the consumer group is known to have nothing to read.
+    fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)]) -> Result<()> {
+        while let Some((_, next)) = members.first()
+            && !self.is_complete()
+        {
+            let hinted = delivery_hint::next_group(self.tables, next.gid, members.len());
+            members = &members[members.partition_point(|(_, group)| group.gid < hinted)..];
+            if let Some(((queue, group), rest)) = members.split_first()
+                && group.gid == hinted
+            {
+                members = rest;
+                // Read the consumer group's row again, because the group may have been paused since the row was cached.
+                if let Some(group) = subscription::by_gid(self.tables, group.gid) {
+                    self.of_group(queue, &group)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the queues whose options `namespace` and `task` match `key`, each with the subscription of the pop's
+    /// consumer group. Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
+    fn members(&self, key: Key) -> Result<Members> {
+        let (tenant, namespace, task, _) = &key;
+        let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
+        let generation = list_generation();
+        let newest_qid = queue::newest(self.tables);
+        let mut queues = queue::of_tenant(self.tables, *tenant)?;
+        queues.retain(|q| fits(namespace, &q.options.namespace) && fits(task, &q.options.task));
+        let all = queues.len();
+        let mut members = Vec::with_capacity(all);
+        let mut contacts = 0;
+        for queue in queues {
+            let known = subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered);
+            contacts += usize::from(known.is_none());
+            let group = known.or_else(|| if contacts <= MAX_FIRST_CONTACTS { self.registered(&queue) } else { None });
+            members.extend(group.map(|group| (queue, group)));
+        }
+        members.sort_unstable_by_key(|(_, group)| group.gid);
+        let members = Rc::new(members);
+        // Do not cache queues or subscriptions that this transaction has created, because the transaction may still
+        // roll back.
+        if members.len() == all && transaction::nothing_written() {
+            store(generation, newest_qid, key, &members);
+        }
+        Ok(members)
+    }
+}

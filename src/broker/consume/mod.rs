@@ -1,0 +1,9 @@
+//! Finds messages for pops, and leases them.
+
+pub mod choose_partitions;
+pub mod claim;
+pub mod delivery_hints;
+pub mod matching_queues;
+pub mod next_delivery;
+pub mod pop_notices;
+pub mod segment_cache;

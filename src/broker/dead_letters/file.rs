@@ -1,0 +1,397 @@
+//! Creates the dead letter of a failed message, in the transaction that moves the consumer group past that message.
+//! [`queen_core::ack::settle`] and `claim/undeliverable.rs` decide when a message becomes a dead letter.
+//!
+//! Creating a dead letter never fails because of the message's content: an unknown failure gets the class `unknown`,
+//! and a payload that cannot be encrypted is redacted.
+
+use crate::broker::consume::segment_cache;
+use crate::broker::groups::pause;
+use crate::broker::produce::encryption::Opener;
+use crate::broker::produce::message::{Push, new_message_ids};
+use crate::broker::produce::pending;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::pg::transaction::nest_level;
+use crate::settings;
+use crate::tables::compatible_release;
+use crate::tables::dead_letter;
+use crate::tables::dead_letter_record::{ENCRYPTED, NOT_REDACTED, PENDING, REDACTED, Record};
+use crate::tables::dlq_event;
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
+use crate::tables::segment;
+use crate::tables::subscription::Subscription;
+use crate::tables::version_history;
+use queen_core::classify::{Class, FailureReport, Rules, classify};
+use queen_core::fingerprint::fingerprint;
+use queen_core::headers::{self, Headers};
+use queen_core::options::{DeadLetterPayload, Interface, QueueOptions};
+use queen_core::redact::{AllowedPaths, redact};
+use queen_core::segment::{Frame, OwnedFrame};
+use queen_core::{id, mask, names, replay_headers};
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+
+/// Prefix of the deduplication key (`transaction_id`) of a failed message that is copied to a dead letter queue.
+const COPY_PREFIX: &str = "dead:";
+
+/// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
+pub struct Failure<'a> {
+    pub offset: i64,
+    /// The error text that the consumer has reported.
+    pub text: Cow<'a, str>,
+    /// The reason why the message became a dead letter, such as `retries_exhausted`, `fatal`, `no_handler`,
+    /// `decode_error`, `malformed_envelope`, `expired`, `max_deliveries`, or a reason that the consumer has chosen.
+    pub reason: Cow<'a, str>,
+    /// The failure class (such as transient) that the consumer has reported, or `None` if queen must infer it.
+    pub class: Option<Class>,
+    pub code: Option<String>,
+    /// Number of earlier failures of the same message.
+    pub retries: i32,
+    pub attempts: i32,
+    pub first_failed_at: i64,
+    pub now: i64,
+}
+
+thread_local! {
+    // Caches the parsed queue options `deadLetterRules` and `redactionAllow`, keyed by their JSON text.
+    static COMPILED: RefCell<HashMap<String, Rc<(Rules, AllowedPaths)>>> = RefCell::default();
+}
+
+/// Parses the queue's rules for classifying failures (`deadLetterRules`), and the payload fields that it exempts from
+/// redaction (`redactionAllow`), or returns `None` if neither option is set.
+pub fn compiled(options: &QueueOptions) -> Option<Rc<(Rules, AllowedPaths)>> {
+    if options.dead_letter_rules.is_empty() && options.redaction_allow.is_empty() {
+        return None;
+    }
+    let key = serde_json::to_string(&(&options.dead_letter_rules, &options.redaction_allow)).ok()?;
+    COMPILED.with_borrow_mut(|known| {
+        if let Some(found) = known.get(&key) {
+            return Some(found.clone());
+        }
+        if known.len() >= 100 {
+            known.clear();
+        }
+        let rules = Rules::from_stored(&options.dead_letter_rules);
+        let made = Rc::new((rules, AllowedPaths::from_stored(&options.redaction_allow)));
+        known.insert(key, made.clone());
+        Some(made)
+    })
+}
+
+/// The stored message from which a dead letter is created.
+pub struct Found {
+    pub frame: OwnedFrame,
+    /// Time at which the message was stored, in microseconds since 2000-01-01 UTC.
+    pub stored_at: i64,
+}
+
+/// Reads the message at `offset`. Returns an error if the message was deleted or is damaged.
+fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
+    let gone = || {
+        let what = format!("the message at offset {offset} cannot be filed as a dead letter: its segment was deleted");
+        error(ErrorKind::CorruptSegment, what)
+    };
+    let head = segment::at_or_before(tables, pid, offset).filter(|h| h.end >= offset).ok_or_else(gone)?;
+    // Try the cache of message segments first, because this session has usually just delivered the failed message.
+    let frame = match segment_cache::cached_message(pid, head.base, head.created_at, offset) {
+        Some(frame) => frame,
+        None => segment::holding(tables, pid, offset).ok_or_else(gone)?.frame(offset)?,
+    };
+    Ok(Found { frame, stored_at: head.created_at })
+}
+
+/// Creates the dead letter of a message for a consumer group, unless it already exists. The caller has locked the
+/// group's cursor. Counts the dead letter towards the queue option `autoPauseCount`, which pauses a group after too
+/// many failures. A caller that has already read the message passes it as the argument `found`. Returns the error
+/// `CorruptSegment` if the message was deleted or is damaged.
+pub fn file(
+    tables: &Tables,
+    queue: &Queue,
+    partition: &Partition,
+    group: &Subscription,
+    failure: &Failure<'_>,
+    found: Option<Found>,
+) -> Result<()> {
+    transaction::require_durable();
+    let offset = failure.offset;
+    let found = match found {
+        Some(found) => found,
+        None => find(tables, partition.pid, offset)?,
+    };
+    let frame = found.frame.as_frame();
+    let compiled = compiled(&queue.options);
+    let nothing = AllowedPaths::default();
+    let allow = compiled.as_ref().map_or(&nothing, |c| &c.1);
+    let evidence = Kept::of(&frame, queue.options.dead_letter_payload, allow);
+    let report = FailureReport { reason: None, class: failure.class, code: failure.code.clone() };
+    let (class, code) = classify(&report, &failure.reason, &failure.text, compiled.as_ref().map(|c| &c.0));
+    // Mask secrets in error texts even if the payload is stored unchanged, because exceptions often contain connection
+    // strings.
+    let (error, reason) = (mask::error_text(&failure.text), mask::error_text(&failure.reason));
+    let code = queen_core::classify::clean_code(&mask::mask(&code));
+    let read = evidence.headers();
+    // Mask secrets in the header `traceparent` only if the dead letter's other headers are redacted, because masking
+    // mistakes the digits of a trace id for a credential.
+    let mask_header = |text: String| if evidence.redaction == NOT_REDACTED { text } else { mask::error_text(&text) };
+    let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
+    let transaction_id = frame.transaction_id_text();
+    let by_broker = is_by_broker(queue.tenant, &frame, &transaction_id, found.stored_at);
+    let record = Record {
+        id: new_message_ids(failure.now, 1),
+        tenant: queue.tenant,
+        qid: queue.qid,
+        queue: queue.name.clone(),
+        partition: partition.name.clone(),
+        partition_id: partition.id,
+        group: group.name.clone(),
+        offset,
+        message_id: frame.id,
+        hops: replay_headers::hops(by_broker, &transaction_id, read.as_ref()),
+        transaction_id: transaction_id.into_owned(),
+        payload: evidence.kept.as_bytes().to_vec(),
+        headers: evidence.kept_headers(read.as_ref()),
+        trace_id: frame.trace_id,
+        producer: frame.producer.map(str::to_owned),
+        retry_count: failure.retries,
+        enqueued_at: found.stored_at,
+        first_failed_at: failure.first_failed_at,
+        failed_at: failure.now,
+        is_encrypted: evidence.sealed,
+        class: class.as_str().to_owned(),
+        fingerprint: fingerprint(&error, &code),
+        code,
+        payload_hash: evidence.keyed_hash(),
+        attempts: failure.attempts,
+        retry_policy: queue.options.retry_policy(),
+        traceparent: traceparent.map(|text| names::cut(&names::clean_error_text(&text), 256)),
+        redaction: evidence.redaction.to_owned(),
+        status: PENDING.to_owned(),
+        error: Some(error),
+        reason,
+    };
+    if !dead_letter::file(tables, &record) {
+        return Ok(());
+    }
+    // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Recognise the
+    // broker's copies of dead letters by the flag `by_broker`, because any producer can choose a `transaction_id` that
+    // starts with `COPY_PREFIX`.
+    if !(by_broker && record.transaction_id.starts_with(COPY_PREFIX)) {
+        forward(tables, queue, &record, &evidence, allow)?;
+    }
+    pause::add_failure(queue, group, record);
+    Ok(())
+}
+
+/// Returns whether the broker itself has pushed a message, as a replay or as a copy of a dead letter.
+///
+/// Release 0.0.1 stored no flag for this. Its messages are recognised by their transaction id, and its replays also by
+/// the audit log. This holds only for messages from before the update, so producers cannot use it.
+fn is_by_broker(tenant: u128, frame: &Frame<'_>, transaction_id: &str, stored_at: i64) -> bool {
+    if frame.by_broker {
+        return true;
+    }
+    let lacks_flag = || version_history::updated_from("0.0.1").is_some_and(|updated_at| stored_at < updated_at);
+    if replay_headers::has_replay_prefix(transaction_id) {
+        return lacks_flag() && dlq_event::has_replay(tenant, frame.id);
+    }
+    transaction_id.starts_with(COPY_PREFIX) && lacks_flag()
+}
+
+struct Kept<'a> {
+    /// The payload as its producer pushed it, or `None` if the payload is encrypted with a key that is not configured.
+    plain: Option<Cow<'a, str>>,
+    raw_headers: Option<&'a str>,
+    kept: Cow<'a, str>,
+    sealed: bool,
+    redaction: &'static str,
+    /// Whether the message is stored encrypted in its queue.
+    secret: bool,
+}
+
+impl<'a> Kept<'a> {
+    fn of(frame: &Frame<'a>, mode: DeadLetterPayload, allow: &AllowedPaths) -> Kept<'a> {
+        let stored = || Cow::Borrowed(std::str::from_utf8(frame.payload).unwrap_or_default());
+        let plain = if frame.encrypted {
+            let (plain, still_sealed) = Opener::new().open(frame.payload, true);
+            (!still_sealed).then_some(plain)
+        } else {
+            Some(stored())
+        };
+        let redacted = || Cow::Owned(redact(plain.as_deref().unwrap_or_default(), allow));
+        let (kept, sealed, redaction) = match mode {
+            DeadLetterPayload::Keep => (stored(), frame.encrypted, NOT_REDACTED),
+            DeadLetterPayload::Redact => (redacted(), false, REDACTED),
+            DeadLetterPayload::Encrypt if frame.encrypted => (stored(), true, ENCRYPTED),
+            DeadLetterPayload::Encrypt => match seal(plain.as_deref().unwrap_or_default()) {
+                Some(sealed) => (Cow::Owned(sealed), true, ENCRYPTED),
+                None => {
+                    // Without an encryption key, redact the payload, because the queue's options forbid plain text in
+                    // dead letters.
+                    pgrx::warning!(
+                        "the payload of a dead letter was redacted, because no key is configured to encrypt it"
+                    );
+                    (redacted(), false, REDACTED)
+                }
+            },
+        };
+        let raw_headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok());
+        Kept { plain, raw_headers, kept, sealed, redaction, secret: frame.encrypted }
+    }
+}
+
+fn seal(plain: &str) -> Option<String> {
+    settings::key_ring().ok().filter(|ring| !ring.is_empty())?.encrypt(plain.as_bytes()).ok()
+}
+
+impl Kept<'_> {
+    /// Returns an HMAC of the original payload, or `None` if no encryption key is configured. A dead letter with a
+    /// plain-text payload gets no HMAC, because its readers can hash the payload themselves.
+    ///
+    /// With an unkeyed hash, a reader could recover a redacted payload by hashing guesses.
+    fn keyed_hash(&self) -> Option<String> {
+        let plain = self.plain.as_deref().filter(|_| self.sealed || self.redaction != NOT_REDACTED)?;
+        settings::key_ring().ok()?.payload_hash(plain.as_bytes())
+    }
+
+    fn headers(&self) -> Option<Headers<'_>> {
+        self.raw_headers.and_then(Headers::parse)
+    }
+
+    fn kept_headers(&self, read: Option<&Headers<'_>>) -> Option<Vec<u8>> {
+        let raw = self.raw_headers?;
+        let kept = match read {
+            // If the payload is stored unchanged, store the headers unchanged, too, because a replay pushes both.
+            _ if self.redaction == NOT_REDACTED => raw.to_owned(),
+            Some(headers) => headers.redacted(),
+            // Headers that are not valid JSON cannot be redacted, so do not store them.
+            None => "{}".to_owned(),
+        };
+        Some(kept.into_bytes())
+    }
+}
+
+/// When the transaction commits, pushes a copy of the dead letter's message to the queue that the option `deadLetterTo`
+/// names.
+fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>, allow: &AllowedPaths) -> Result<()> {
+    let Some(to) = queue.options.dead_letter_destination(&queue.name) else { return Ok(()) };
+    let secret = evidence.secret || record.redaction == ENCRYPTED;
+    let target = match queue::find(tables, queue.tenant, &to)? {
+        Some(target) => target,
+        None => create_target(tables, queue, &to, secret)?,
+    };
+    let seals = target.options.encryption_enabled && settings::key_ring().is_ok_and(|ring| !ring.is_empty());
+    if target.options.encryption_enabled && !seals {
+        // Do not copy the message to an encrypted dead letter queue while no key is configured, because the push would
+        // fail and roll back the dead letter.
+        pgrx::warning!(
+            "a dead letter was filed but not forwarded, because the queue for dead letters is encrypted and no key is configured"
+        );
+        return Ok(());
+    }
+    // Redact the payload that is pushed to the dead letter queue if the dead letter is redacted, or if that queue would
+    // store an encrypted payload as plain text.
+    let whole = record.redaction != REDACTED && (!secret || seals);
+    let payload = match &evidence.plain {
+        Some(plain) if whole => plain.as_ref().to_owned(),
+        Some(plain) => redact(plain, allow),
+        None => redact("", allow),
+    };
+    // A message that is copied to a dead letter queue gets a header with its number of processing attempts. Expired
+    // leases count in the header `x-attempts` only if the dead letter was caused by the queue's limit `maxDeliveries`.
+    let attempts = match record.reason.as_str() {
+        "max_deliveries" => record.attempts,
+        _ => record.attempts.min(record.retry_count.saturating_add(1)),
+    };
+    let kept = record.headers.as_deref().and_then(|h| std::str::from_utf8(h).ok());
+    let kept = kept.and_then(Headers::parse).unwrap_or_default();
+    let headers = kept.with(&[
+        (headers::DEATH_REASON, record.reason.clone()),
+        (headers::ORIGINAL_QUEUE, record.queue.clone()),
+        (headers::ATTEMPTS, attempts.to_string()),
+        (headers::ORIGINAL_MESSAGE_ID, id::format(record.message_id)),
+    ]);
+    pending::add(
+        pending::owned(Push {
+            tenant: record.tenant,
+            queue: Cow::Owned(to),
+            partition: Cow::Borrowed(&record.partition),
+            payload: Cow::Owned(payload),
+            transaction_id: Some(Cow::Owned(format!("{COPY_PREFIX}{}", id::format(record.id)))),
+            unique_until: None,
+            trace_id: record.trace_id,
+            headers: Some(Cow::Owned(headers)),
+            producer: record.producer.as_deref().map(Cow::Borrowed),
+            by_broker: true,
+            interface: Interface::Sql,
+            id: None,
+        }),
+        nest_level(),
+    );
+    Ok(())
+}
+
+/// Creates a dead letter queue for the queue `source`, with encryption if the argument `secret` is true. If the queue
+/// `source` encrypts its dead letters, its dead letter queue inherits the options `deadLetterPayload` and
+/// `redactionAllow`.
+fn create_target(tables: &Tables, source: &Queue, name: &str, secret: bool) -> Result<Queue> {
+    queue::lock_name(tables, source.tenant, name);
+    if let Some(queue) = queue::find(tables, source.tenant, name)? {
+        return Ok(queue);
+    }
+    let mut options = QueueOptions {
+        encryption_enabled: secret,
+        ..compatible_release::queue_defaults(Interface::Sql)?.of_pushed_queue(name)
+    };
+    if source.options.dead_letter_payload == DeadLetterPayload::Encrypt {
+        options.dead_letter_payload = DeadLetterPayload::Encrypt;
+        options.redaction_allow = source.options.redaction_allow.clone();
+    }
+    queue::create(tables, source.tenant, name, options)
+}
+
+/// The payload and the headers that are pushed again when a dead letter is replayed.
+pub struct Payload {
+    pub text: String,
+    pub headers: Option<String>,
+}
+
+/// The payload with which a dead letter can be replayed, or the reason why the dead letter cannot be replayed.
+pub enum Replayable {
+    Payload(Payload),
+    /// The payload is unknown, because the dead letter is redacted and the original message was deleted.
+    Redacted,
+    KeyMissing,
+}
+
+/// Returns the payload and the headers as the producer pushed them. If the dead letter is redacted, reads payload and
+/// headers from the original message. Returns `CorruptSegment` if the stored original message is damaged.
+pub fn replayable_payload(tables: &Tables, record: &Record) -> Result<Replayable> {
+    let opener = Opener::new();
+    let text_of = |bytes: &[u8]| std::str::from_utf8(bytes).unwrap_or_default().to_owned();
+    if record.redaction != NOT_REDACTED
+        && let Some(partition) = partition::by_id(tables, record.partition_id)
+        && let Some(stored) = segment::holding(tables, partition.pid, record.offset)
+    {
+        let frame = stored.frame(record.offset)?;
+        let frame = frame.as_frame();
+        if frame.id == record.message_id {
+            let (text, sealed) = opener.open(frame.payload, frame.encrypted);
+            let headers = frame.headers.map(text_of);
+            return Ok(replayable(text, sealed, headers));
+        }
+    }
+    if record.redaction == REDACTED {
+        return Ok(Replayable::Redacted);
+    }
+    let (text, sealed) = opener.open(&record.payload, record.is_encrypted);
+    let headers = record.headers.as_deref().map(text_of);
+    Ok(replayable(text, sealed, headers))
+}
+
+fn replayable(text: Cow<'_, str>, sealed: bool, headers: Option<String>) -> Replayable {
+    if sealed { Replayable::KeyMissing } else { Replayable::Payload(Payload { text: text.into_owned(), headers }) }
+}

@@ -1,0 +1,7 @@
+//! Files, shows, deletes and replays dead letters.
+
+pub mod delete;
+pub mod file;
+pub mod plan;
+pub mod replay;
+pub mod view;

@@ -1,0 +1,166 @@
+//! Replays lists of dead letters (replay plans) in batches, and replays single dead letters with a corrected payload.
+//! [`queen_core::replay_plan`] defines the states of a replay plan, and the steps that each state allows.
+
+use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::subtransaction::{Failure, attempt};
+use crate::pg::{clock, transaction};
+use crate::settings;
+use crate::tables::hold;
+use crate::tables::replay_item::{self, Outcome};
+use crate::tables::{dead_letter, dlq_event, replay_plan};
+use queen_core::id;
+use queen_core::redact::payload_hash;
+use queen_core::replay_plan::{Plan, State, Step, is_temporary};
+use serde_json::{Value, json};
+
+/// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
+const LOCKED_RETRY_MS: i64 = 20;
+
+/// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns
+/// `PlanNotFound` if the replay plan does not exist, or another error if its status does not allow `step`.
+pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value> {
+    let actor = settings::actor()?;
+    let Some(mut plan) = replay_plan::lock(settings::tenant()?, plan_id) else {
+        return Err(error(ErrorKind::PlanNotFound, format!("there is no replay plan {}", id::format(plan_id))));
+    };
+    plan.apply(step, &actor, clock::now(), || replay_plan::contents(plan_id))?;
+    let detail = match step {
+        Step::Approve | Step::Cancel => json!({"note": note}),
+        Step::Widen => json!({"canary": replay_plan::canary(&plan)}),
+        _ => json!({}),
+    };
+    replay_plan::save(&plan, &actor, step.participle(), detail);
+    match plan.state {
+        State::Approved => replay_plan::approve(plan_id, &actor, note),
+        State::Running => transaction::wake_worker(),
+        _ => {}
+    }
+    Ok(replay_plan::status(plan_id))
+}
+
+/// Replays a dead letter with an edited payload. If a plan to replay this edited payload was approved, marks that plan
+/// as done. Returns an error if the replay plan was changed after its approval. Returns `DeadLetterNotFound` if the
+/// dead letter does not exist. Also returns the errors of [`crate::broker::dead_letters::replay::replay`].
+pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
+    let (tenant, actor, hash) = (settings::tenant()?, settings::actor()?, payload_hash(payload.as_bytes()));
+    // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
+    let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash))
+        .and_then(|plan_id| replay_plan::lock(tenant, plan_id))
+        .filter(|plan| plan.state == State::Approved);
+    if let Some(plan) = &mut plan {
+        let plan_id = plan.id;
+        plan.apply(Step::Repair, &actor, clock::now(), || replay_plan::contents(plan_id))?;
+    }
+    let Some(record) = dead_letter::lock(tenant, dlq_id) else {
+        let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
+        return Err(error(ErrorKind::DeadLetterNotFound, message));
+    };
+    let replayed = replay_and_keep(&record, to, Some(payload))?
+        .ok_or_else(|| error(ErrorKind::Internal, "the repaired message was not appended"))?;
+    let mut detail = replayed.lineage(&record);
+    detail["reason"] = reason.into();
+    detail["originalPayloadHash"] = record.payload_hash.as_deref().into();
+    detail["payloadHash"] = hash.into();
+    if let Some(plan) = plan {
+        let outcome = Outcome { n: 0, state: "moved", error: None, detail: Some(detail) };
+        replay_item::save_outcomes(plan.id, &actor, &[outcome], clock::now());
+        replay_plan::save(&plan, &actor, "done", json!({}));
+    } else {
+        dlq_event::note("repaired", Some(dlq_id), Some(&record.queue), &detail);
+    }
+    let mut result = replayed.json(&record, "repaired");
+    result["partitionId"] = id::format(replayed.partition_id).into();
+    Ok(result)
+}
+
+pub struct Batch {
+    /// Number of dead letters in this batch, including those whose replay failed.
+    pub handled: i32,
+    /// Time until the next call of [`run_due_plan`], in milliseconds, or `None` if no replay plan can run.
+    pub wait_ms: Option<i64>,
+}
+
+/// Ends expired replay plans, and runs one batch of the plan that has waited longest. If `tenant` is `None`, may replay
+/// the dead letters of any tenant.
+///
+/// One transaction commits both the replayed messages and the progress of the replay plan, so no message is lost or
+/// replayed twice. Several sessions can run replay plans at the same time, because each session locks the plan that it
+/// runs.
+pub fn run_due_plan(tenant: Option<u128>) -> Batch {
+    if hold::begin_work().is_err() {
+        return Batch { handled: 0, wait_ms: None };
+    }
+    end_expired_plans(tenant);
+    let due = replay_plan::lock_due(tenant, clock::now());
+    let shortest_wait = if due.is_some() { 0 } else { LOCKED_RETRY_MS };
+    let handled = due.map_or(0, run_batch);
+    // Round up to whole milliseconds, so that the caller does not wake before the next batch is due.
+    let wait_ms = replay_plan::next_at(tenant).map(|at| ((at - clock::now() + 999) / 1000).max(shortest_wait));
+    Batch { handled, wait_ms }
+}
+
+/// Ends the expired replay plans of a tenant, or of all tenants if `tenant` is `None`.
+pub fn end_expired_plans(tenant: Option<u128>) {
+    for mut plan in replay_plan::lock_expired(tenant, clock::now()) {
+        plan.state = State::Expired;
+        replay_plan::save(&plan, "queen", "expired", json!({}));
+    }
+}
+
+/// Replays the next batch of the dead letters that a replay plan lists. If the plan is waiting after its canary (its
+/// first few messages), only checks whether the canary's results allow it to continue. Returns the number of attempted
+/// replays.
+fn run_batch(mut plan: Plan) -> i32 {
+    let now = clock::now();
+    let actor = plan.started_by.clone().unwrap_or_default();
+    if plan.state == State::CanaryDone {
+        let canary = replay_plan::canary(&plan);
+        plan.check_canary(&canary, now);
+        match plan.state {
+            State::Running => {
+                replay_plan::save(&plan, &actor, "widened", json!({"automatic": true, "canary": canary}));
+            }
+            _ => replay_plan::save_progress(&plan),
+        }
+        return 0;
+    }
+    let size = plan.batch_size(now);
+    let next = replay_item::lock_next(&plan, size);
+    let outcomes: Vec<Outcome> = next.into_iter().map(|(n, dlq_id)| replay_one(&plan, n, dlq_id)).collect();
+    replay_item::save_outcomes(plan.id, &actor, &outcomes, now);
+    plan.finish_batch(size, now, clock::now());
+    match plan.state {
+        State::Running => replay_plan::save_progress(&plan),
+        state => replay_plan::save(&plan, &actor, &state.to_string(), json!({})),
+    }
+    size
+}
+
+/// Replays the dead letter at position `n` of a replay plan. If the replay fails, only this replay is rolled back, and
+/// not the whole batch.
+fn replay_one(plan: &Plan, n: i32, dlq_id: u128) -> Outcome {
+    let to = Destination { queue: plan.to_queue.as_deref(), partition: plan.to_partition.as_deref() };
+    let outcome = |state, error, detail| Outcome { n, state, error, detail };
+    let replay = || -> Result<Outcome> {
+        to.check()?;
+        let Some(record) = dead_letter::lock(plan.tenant, dlq_id) else { return Ok(outcome("gone", None, None)) };
+        let Some(replayed) = replay_and_keep(&record, to, None)? else {
+            let error = "the payload of the dead letter is redacted, and retention has deleted the original message";
+            return Ok(outcome("refused", Some(error.to_owned()), None));
+        };
+        let state = if replayed.duplicate { "duplicate" } else { "moved" };
+        Ok(outcome(state, None, Some(replayed.lineage(&record))))
+    };
+    match attempt(replay) {
+        Ok(outcome) => outcome,
+        Err(Failure::Raised { sqlstate, cause, .. }) if is_temporary(&sqlstate) => cause.rethrow(),
+        Err(Failure::Raised { sqlstate, message, .. }) => {
+            outcome("failed", Some(format!("{sqlstate} {message}")), None)
+        }
+        Err(Failure::Returned(e)) => {
+            let state = if e.kind == ErrorKind::ApprovalRequired { "refused" } else { "failed" };
+            outcome(state, Some(format!("{} {}", e.kind.sqlstate(), e.message)), None)
+        }
+    }
+}

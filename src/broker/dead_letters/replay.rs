@@ -1,0 +1,205 @@
+//! Replays dead letters: pushes the message of a dead letter to a queue again. Bulk replays (replay plans) and replays
+//! of a single dead letter both call this module.
+//!
+//! Who may replay:
+//! - In SQL, the roles `queen_operator`, `queen_admin` and `queen_sidecar` may replay and approve replays. The right to
+//!   replay is granted in `sql/functions/`: see `dlq_move_v1.sql`, `dlq_repair.sql`, `dlq_plan.sql`, `dlq_approve.sql`
+//!   and `dlq_run.sql`. `sql/00-guard-and-roles.sql` makes `queen_admin` a member of `queen_operator`.
+//! - Over HTTP, replaying and approving need the access level `ReadWrite`, which tokens with the role `read-write` or
+//!   `admin` have (`sidecar/src/auth/roles.rs`). With `JWT_ENABLED` off, the default, the sidecar asks for no token.
+//! - If the dead letter's queue has the option `requireApproval`, even an admin needs an approved replay plan that
+//!   contains the dead letter ([`check_approval`]). The author of a plan cannot approve it
+//!   (`crates/queen-core/src/replay_plan/mod.rs`). The people who plan and approve a replay are identified by the
+//!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
+
+use crate::broker::dead_letters::file::{Replayable, replayable_payload};
+use crate::broker::inspect::find_message;
+use crate::broker::produce::append::append;
+use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::table::Tables;
+use crate::tables::dead_letter_record::Record;
+use crate::tables::{compatible_release, dead_letter, partition, queue, replay_plan};
+use queen_core::options::Interface;
+use queen_core::redact::payload_hash;
+use queen_core::{id, names, replay_headers};
+use std::borrow::Cow;
+
+/// The queue and partition to which a dead letter is replayed. A field that is `None` stands for the message's original
+/// queue or partition.
+#[derive(Clone, Copy)]
+pub struct Destination<'a> {
+    pub queue: Option<&'a str>,
+    pub partition: Option<&'a str>,
+}
+
+impl Destination<'_> {
+    /// Validates the destination's queue name and partition name. Call this before locking the dead letter to replay.
+    pub fn check(&self) -> Result<()> {
+        if let Some(queue) = self.queue {
+            names::check_queue(queue)?;
+        }
+        if let Some(partition) = self.partition {
+            names::check_partition(partition)?;
+        }
+        Ok(())
+    }
+}
+
+pub struct Replayed {
+    /// Whether the replay appended nothing, because the target partition already had a message with the same
+    /// transaction id.
+    pub duplicate: bool,
+    pub queue: String,
+    pub partition: String,
+    pub partition_id: u128,
+    pub message_id: u128,
+    pub transaction_id: String,
+    pub offset: i64,
+    pub hops: i32,
+}
+
+impl Replayed {
+    pub fn json(&self, record: &Record, result: &str) -> serde_json::Value {
+        serde_json::json!({
+            "result": result,
+            "queue": self.queue,
+            "partition": self.partition,
+            "consumerGroup": record.group,
+            "dlqId": id::format(record.id),
+            "originalTransactionId": record.transaction_id,
+            "messageId": id::format(self.message_id),
+            "transactionId": self.transaction_id,
+            "offset": self.offset,
+        })
+    }
+
+    /// Returns the replay's details for the audit log, so that the message's origin stays known after the dead letter
+    /// is deleted.
+    pub fn lineage(&self, record: &Record) -> serde_json::Value {
+        serde_json::json!({
+            "messageId": id::format(self.message_id),
+            "transactionId": self.transaction_id,
+            "originalMessageId": id::format(record.message_id),
+            "originalTransactionId": record.transaction_id,
+            "consumerGroup": record.group,
+            "toQueue": self.queue,
+            "toPartition": self.partition,
+            "partitionId": id::format(self.partition_id),
+            "offset": self.offset,
+            "hops": self.hops,
+        })
+    }
+}
+
+/// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The dead letter
+/// must be in an approved, unexpired and unfinished replay plan with this replay's destination and payload. Returns
+/// `ApprovalRequired` if the queue requires an approval, and this replay has none.
+fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
+    let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
+    let queue = queue::find(tables, record.tenant, &record.queue)?;
+    if !queue.is_some_and(|queue| queue.options.require_approval)
+        || replay_plan::find_approval(record.id, to.queue, to.partition, repair_hash.as_deref()).is_some()
+    {
+        return Ok(());
+    }
+    let (replayed, hint) = match repaired {
+        None => ("replayed", "Make a replay plan with queen.dlq_plan, and let another person approve it."),
+        Some(_) => (
+            "repaired with this payload",
+            "Make a replay plan with queen.dlq_plan(..., repair => payload), and let another person approve it.",
+        ),
+    };
+    let queue = names::cut(&record.queue, 64);
+    let message = format!("queue \"{queue}\" requires an approval before a dead letter is {replayed}");
+    Err(error(ErrorKind::ApprovalRequired, message).with_hint(hint))
+}
+
+/// Replays a dead letter, which the caller has locked, and sets its status to `replayed`. If deduplication drops the
+/// replayed message, leaves the dead letter's status unchanged, because the existing message with the same
+/// deduplication key may be an unrelated one.
+pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
+    let replayed = replay(record, to, repaired)?;
+    if replayed.as_ref().is_some_and(|replayed| !replayed.duplicate) {
+        dead_letter::set_replayed(record.id);
+    }
+    Ok(replayed)
+}
+
+/// Appends the message of a dead letter, which the caller has locked, to a queue. For deduplication, the message gets
+/// the transaction id `dlq:<id of the dead letter>`, or `repair:<new uuid>` if the caller has replaced the payload.
+/// Appends nothing if the destination has deduplication on, and still has a message with the same transaction id.
+/// Returns `None` if the dead letter is redacted and the original message was deleted. Returns `ApprovalRequired` if
+/// the replay needs an approval and has none, and `EncryptionUnavailable` if an encryption key is missing.
+pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
+    let tables = Tables::default();
+    check_approval(&tables, record, to, repaired)?;
+    let original = replayable_payload(&tables, record)?;
+    let (payload, headers) = match (&original, repaired) {
+        (Replayable::Payload(original), None) => (original.text.as_str(), original.headers.as_deref()),
+        (Replayable::Payload(original), Some(payload)) => (payload, original.headers.as_deref()),
+        // A replay with a corrected payload is possible even if the original payload cannot be read.
+        (_, Some(payload)) => (payload, record.headers.as_deref().and_then(|h| std::str::from_utf8(h).ok())),
+        (Replayable::Redacted, None) => return Ok(None),
+        (Replayable::KeyMissing, None) => {
+            return Err(error(
+                ErrorKind::EncryptionUnavailable,
+                "the dead letter cannot be moved: it is encrypted with a key that is not configured",
+            )
+            .with_hint("Add that key to queen.encryption_keys."));
+        }
+    };
+    let transaction_id = match repaired {
+        Some(_) => format!("repair:{}", uuid::Uuid::new_v4()),
+        None => format!("dlq:{}", id::format(record.id)),
+    };
+    let queue_name = to.queue.unwrap_or(&record.queue);
+    let partition_name = to.partition.unwrap_or(&record.partition);
+    let (headers, hops) =
+        replay_headers::for_replay(headers, &id::format(record.message_id), &record.transaction_id, record.hops);
+    let mut replayed = Replayed {
+        duplicate: true,
+        queue: queue_name.to_owned(),
+        partition: partition_name.to_owned(),
+        partition_id: 0,
+        message_id: 0,
+        transaction_id,
+        offset: 0,
+        hops,
+    };
+    let there = queue::find(&tables, record.tenant, queue_name)?
+        .filter(|queue| compatible_release::read().deduplicates_replays(&queue.options))
+        .and_then(|queue| partition::find(&tables, queue.qid, partition_name));
+    if let Some(partition) = there
+        && let Some(found) = find_message::find(&tables, partition.pid, &replayed.transaction_id)?.first()
+    {
+        replayed.partition_id = partition.id;
+        (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
+        return Ok(Some(replayed));
+    }
+    let pushed = append(
+        &tables,
+        &[Push {
+            tenant: record.tenant,
+            queue: Cow::Borrowed(queue_name),
+            partition: Cow::Borrowed(partition_name),
+            payload: Cow::Borrowed(payload),
+            transaction_id: Some(Cow::Borrowed(&replayed.transaction_id)),
+            unique_until: None,
+            trace_id: record.trace_id,
+            headers: Some(Cow::Borrowed(&headers)),
+            producer: record.producer.as_deref().map(Cow::Borrowed),
+            by_broker: true,
+            interface: Interface::Sql,
+            id: None,
+        }],
+        TransactionPhase::Running,
+    )?;
+    let pushed = pushed.first().ok_or_else(|| {
+        error(ErrorKind::Internal, "the dead letter was not replayed, because appending its message returned no result")
+    })?;
+    replayed.duplicate = pushed.duplicate;
+    replayed.partition_id = pushed.partition_id;
+    (replayed.message_id, replayed.offset) = (pushed.message_id, pushed.offset);
+    Ok(Some(replayed))
+}

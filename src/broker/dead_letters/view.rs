@@ -1,0 +1,61 @@
+//! Decides how much of a dead letter's payload the caller may see.
+
+use crate::broker::produce::encryption::Opener;
+use crate::error::Result;
+use crate::pg::privilege;
+use crate::pg::table::Tables;
+use crate::tables::dead_letter_record::{ENCRYPTED, Record};
+use crate::tables::queue;
+use queen_core::redact::{AllowedPaths, redact};
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::collections::HashMap;
+
+/// Whether the payload of an encrypted dead letter is redacted for all users, or only for unprivileged ones.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Redaction {
+    Always,
+    /// Redact the payload only for callers that have no right to replay dead letters.
+    ByPrivilege,
+}
+
+pub struct VisiblePayload<'a> {
+    pub text: Cow<'a, str>,
+    /// Whether the payload is still encrypted, because its encryption key is not configured.
+    pub is_encrypted: bool,
+}
+
+pub struct PayloadReader {
+    opener: Opener,
+    redaction: Redaction,
+    may_replay: OnceCell<bool>,
+    /// The payload fields that each queue exempts from redaction (option `redactionAllow`), by queue name.
+    allowed_paths: HashMap<String, AllowedPaths>,
+}
+
+impl PayloadReader {
+    pub fn new(redaction: Redaction) -> PayloadReader {
+        PayloadReader { opener: Opener::new(), redaction, may_replay: OnceCell::new(), allowed_paths: HashMap::new() }
+    }
+
+    pub fn read<'a>(&mut self, record: &'a Record) -> Result<VisiblePayload<'a>> {
+        let (text, is_encrypted) = self.opener.open(&record.payload, record.is_encrypted);
+        if record.redaction != ENCRYPTED || self.may_see_all() {
+            return Ok(VisiblePayload { text, is_encrypted });
+        }
+        if !self.allowed_paths.contains_key(&record.queue) {
+            // Use the queue's current list of fields exempt from redaction, not the list from when the message failed.
+            let queue = queue::find(&Tables::default(), record.tenant, &record.queue)?;
+            let paths = queue.map(|queue| AllowedPaths::from_stored(&queue.options.redaction_allow));
+            self.allowed_paths.insert(record.queue.clone(), paths.unwrap_or_default());
+        }
+        let readable = if is_encrypted { "" } else { &text };
+        let redacted = redact(readable, &self.allowed_paths[&record.queue]);
+        Ok(VisiblePayload { text: Cow::Owned(redacted), is_encrypted: false })
+    }
+
+    fn may_see_all(&self) -> bool {
+        self.redaction == Redaction::ByPrivilege
+            && *self.may_replay.get_or_init(|| privilege::may_execute("dlq_move_v1"))
+    }
+}

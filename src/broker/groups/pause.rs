@@ -1,0 +1,136 @@
+//! Pauses consumer groups, on request or after too many dead letters with the same cause. Pops of a paused group return
+//! no messages, so messages do not use up their retries while the group cannot process them.
+
+use crate::broker::consume::delivery_hints;
+use crate::pg::advisory_lock::{Creation, lock};
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::tables::dead_letter::{self, Cause};
+use crate::tables::dead_letter_record::Record;
+use crate::tables::dlq_event;
+use crate::tables::queue::Queue;
+use crate::tables::subscription::{self, Subscription};
+use serde_json::json;
+use std::cell::RefCell;
+
+/// Maximum length of the text that says why a group is paused, in bytes. Longer texts are cut.
+const MAX_REASON_BYTES: usize = 500;
+
+/// Pauses a consumer group because an operator has asked for it. Returns `false` if the group is already paused or was
+/// dropped. The caller must have locked the group with [`subscription::lock_group`].
+pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Option<&str>) -> bool {
+    let reason = reason.map(|reason| cut(reason).to_owned());
+    let changed = subscription::pause(tables, group.gid, reason.as_deref());
+    if changed {
+        transaction::require_durable();
+        // Wake the pops that are waiting for messages of this queue, so that they notice that the group is paused.
+        transaction::wake_consumers(queue.qid);
+        dlq_event::note(
+            "group_paused",
+            None,
+            Some(&queue.name),
+            &json!({"consumerGroup": group.name, "reason": reason}),
+        );
+    }
+    changed
+}
+
+/// Resumes a paused group. Returns `false` if the group is not paused. The caller must have locked the group with
+/// [`subscription::lock_group`].
+pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
+    let changed = subscription::resume(tables, group.gid);
+    if changed {
+        if group.registered {
+            delivery_hints::sweep_for_resumed_group(tables, group.gid);
+        }
+        transaction::require_durable();
+        transaction::wake_consumers(queue.qid);
+        dlq_event::note("group_resumed", None, Some(&queue.name), &json!({"consumerGroup": group.name}));
+    }
+    changed
+}
+
+fn cut(reason: &str) -> &str {
+    let mut end = reason.len().min(MAX_REASON_BYTES);
+    while !reason.is_char_boundary(end) {
+        end -= 1;
+    }
+    &reason[..end]
+}
+
+/// A new dead letter that counts towards pausing its group automatically (queue option `autoPauseCount`).
+struct CountedFailure {
+    queue: Queue,
+    group: Subscription,
+    cause: Cause,
+}
+
+thread_local! {
+    static FAILURES: RefCell<Vec<CountedFailure>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Adds a new dead letter to the list of failures that [`pause_failing_groups`] counts. Does nothing if the queue has
+/// no option `autoPauseCount`.
+pub fn add_failure(queue: &Queue, group: &Subscription, record: Record) {
+    if queue.options.auto_pause_count > 0 {
+        let failure = CountedFailure { queue: queue.clone(), group: group.clone(), cause: Cause::of(record) };
+        FAILURES.with_borrow_mut(|failures| failures.push(failure));
+    }
+}
+
+/// Returns whether the running transaction has created dead letters that [`pause_failing_groups`] must count.
+pub fn has_failures() -> bool {
+    FAILURES.with_borrow(|failures| !failures.is_empty())
+}
+
+/// Clears the list of failures that [`pause_failing_groups`] counts, at the end of the transaction.
+pub fn clear_failures() {
+    FAILURES.with_borrow_mut(Vec::clear);
+}
+
+/// Pauses groups that have too many dead letters with the same cause, when the transaction is about to commit.
+///
+/// Only one transaction at a time counts a group's dead letters, because concurrent transactions would miss each
+/// other's uncommitted dead letters. The lock for counting dead letters is taken just before the commit, because a
+/// transaction that held it while locking a consumer group's cursor could deadlock.
+pub fn pause_failing_groups(tables: &Tables) {
+    let mut failures = FAILURES.with_borrow_mut(std::mem::take);
+    failures.sort_by_key(|failure| failure.group.gid);
+    for of_group in failures.chunk_by(|a, b| a.group.gid == b.group.gid) {
+        lock(Creation::Count(of_group[0].group.gid), IfLocked::Wait);
+    }
+    for failure in &failures {
+        failure.pause_group_if_too_many(tables);
+    }
+}
+
+impl CountedFailure {
+    fn pause_group_if_too_many(&self, tables: &Tables) {
+        // Do nothing if the group is already paused or was dropped.
+        let Some(resumed_at) = subscription::counts_since(tables, self.group.gid) else { return };
+        let (queue, options) = (&self.queue, &self.queue.options);
+        let window = self.cause.failed_at.saturating_sub(i64::from(options.auto_pause_seconds) * 1_000_000);
+        let since = resumed_at.max(window);
+        let enough = options.auto_pause_count;
+        // If a rollback to a savepoint has removed the new dead letter, no failures are counted, so the group is not
+        // paused.
+        let count = dead_letter::count_cause(&self.cause, since, enough);
+        if count < i64::from(enough) {
+            return;
+        }
+        let fingerprint = &self.cause.fingerprint;
+        let reason = format!("{count} dead letters with the same kind of error (fingerprint {fingerprint})");
+        if subscription::pause(tables, self.group.gid, Some(&reason)) {
+            transaction::require_durable();
+            transaction::wake_consumers(queue.qid);
+            dlq_event::note_own(
+                queue.tenant,
+                "group_auto_paused",
+                &queue.name,
+                &json!({"consumerGroup": self.group.name, "fingerprint": fingerprint, "count": count,
+                        "seconds": options.auto_pause_seconds, "reason": reason}),
+            );
+        }
+    }
+}

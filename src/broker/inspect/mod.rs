@@ -1,0 +1,12 @@
+//! Reads messages and progress without changing them.
+
+pub mod browse;
+pub mod depth;
+pub mod find_message;
+pub mod group_lag;
+pub mod message_redaction;
+pub mod partition_list;
+pub mod rate;
+pub mod status;
+pub mod tail;
+pub mod verify;

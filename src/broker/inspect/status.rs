@@ -1,0 +1,108 @@
+//! Computes the status of stored messages, such as `pending`, from the progress of all consumer groups.
+
+use crate::broker::position::progress::{ReceivedMessages, start_of};
+use crate::error::Result;
+use crate::pg::clock;
+use crate::pg::table::Tables;
+use crate::tables::delivery::Delivery;
+use crate::tables::partition::Partition;
+use crate::tables::subscription::{QUEUE_MODE, Subscription};
+use crate::tables::{cursor, dead_letter};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum MessageStatus {
+    Pending,
+    Processing,
+    /// All consumer groups have processed the message. The default group `__QUEUE_MODE__` is ignored if the queue also
+    /// has named groups.
+    Completed,
+    DeadLetter,
+}
+
+impl MessageStatus {
+    pub const ALL: [MessageStatus; 4] = [Self::Pending, Self::Processing, Self::Completed, Self::DeadLetter];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Processing => "processing",
+            Self::Completed => "completed",
+            Self::DeadLetter => "dead_letter",
+        }
+    }
+}
+
+/// The progress of all consumer groups in one partition, which determines the status of each message.
+pub struct PartitionProgress<'t> {
+    tables: &'t Tables,
+    partition_id: u128,
+    pub has_dead_letters: bool,
+    /// The offset up to which messages are [`MessageStatus::Completed`] or dead letters, apart from the ranges in the
+    /// field `unsettled`, or -1 if there is no such offset.
+    completed: i64,
+    /// For each lease: the offset before its first message, and the offset of its last message.
+    leased: Vec<(i64, i64)>,
+    /// The inclusive offset ranges of messages that are still unprocessed, although later ones may be done.
+    unsettled: Vec<(i64, i64)>,
+}
+
+impl<'t> PartitionProgress<'t> {
+    /// Reads the progress of all groups of the queue in one partition.
+    pub fn read(tables: &'t Tables, groups: &[Subscription], partition: &Partition) -> Result<Self> {
+        let now = clock::now();
+        let mut leased = Vec::new();
+        let mut unsettled = Vec::new();
+        let mut completed: Option<i64> = None;
+        let has_named_groups = groups.iter().any(|group| group.name != QUEUE_MODE);
+        for group in groups {
+            let is_counted = !has_named_groups || group.name != QUEUE_MODE;
+            let received = ReceivedMessages::read(tables, group.gid, partition.pid);
+            let committed = match cursor::newest(tables, group.gid, partition.pid) {
+                _ if received.is_some() => {
+                    let ReceivedMessages { upto, unsettled: deliveries } = received.unwrap_or_default();
+                    let is_leased = |delivery: &&Delivery| delivery.is_leased(now);
+                    leased.extend(deliveries.iter().filter(is_leased).map(|one| (one.first - 1, one.last)));
+                    if is_counted {
+                        unsettled.extend(deliveries.iter().map(|one| (one.first, one.last)));
+                    }
+                    upto
+                }
+                Some(cursor) => {
+                    if let Some(lease) = cursor.live_lease(now) {
+                        leased.push((cursor.committed, lease.batch_end));
+                    }
+                    cursor.committed
+                }
+                None => start_of(tables, group, partition)?,
+            };
+            if is_counted {
+                completed = Some(completed.map_or(committed, |least| least.min(committed)));
+            }
+        }
+        Ok(PartitionProgress {
+            tables,
+            partition_id: partition.id,
+            has_dead_letters: dead_letter::any_of_partition(tables, partition.id),
+            completed: completed.unwrap_or(-1),
+            leased,
+            unsettled,
+        })
+    }
+
+    pub fn status(&self, offset: i64, transaction_id: &str) -> MessageStatus {
+        let is_dead_letter = self.has_dead_letters
+            && dead_letter::is_filed_by_any(self.tables, self.partition_id, transaction_id, offset);
+        if is_dead_letter { MessageStatus::DeadLetter } else { self.status_by_offset(offset) }
+    }
+
+    /// Returns the status of the message at `offset`. The caller has checked that the message is not a dead letter.
+    pub fn status_by_offset(&self, offset: i64) -> MessageStatus {
+        if offset <= self.completed && !self.unsettled.iter().any(|&(first, last)| (first..=last).contains(&offset)) {
+            MessageStatus::Completed
+        } else if self.leased.iter().any(|&(before, last)| offset > before && offset <= last) {
+            MessageStatus::Processing
+        } else {
+            MessageStatus::Pending
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Checks the stored data for damage. Other transactions can change the data during a check, so each suspected problem
+//! is checked again before it is reported.
+
+use crate::broker::position::progress::ReceivedMessages;
+use crate::broker::produce::encryption::Opener;
+use crate::error::Result;
+use crate::pg::index_scan::Visibility;
+use crate::pg::spi;
+use crate::pg::table::Tables;
+use crate::tables::hold::{self, Hold};
+use crate::tables::segment::{self, Stored};
+use crate::tables::{cursor, partition, queue, subscription};
+
+pub struct Problem {
+    pub partition_id: Option<u128>,
+    /// First message offset of the affected segment (row of stored messages), or `None` if no segment is affected.
+    pub base: Option<i64>,
+    pub text: String,
+}
+
+/// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
+/// problem to the callback `report`.
+pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
+    let opener = Opener::new();
+    for queue in queue::of_tenant(tables, tenant)? {
+        if only_queue.is_some_and(|name| name != queue.name) {
+            continue;
+        }
+        let groups = subscription::of_queue(tables, queue.qid);
+        for partition in partition::all(tables, queue.qid) {
+            let mut report = |base, text| report(Problem { partition_id: Some(partition.id), base, text });
+            check_segments(tables, partition.pid, &opener, &mut report)?;
+            for group in &groups {
+                check_cursor(tables, group.gid, partition.pid, &mut report);
+            }
+        }
+    }
+    if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
+        report(Problem { partition_id: None, base: None, text: hold.to_string() });
+    }
+    compare_tables(tenant, only_queue).into_iter().for_each(report);
+    Ok(())
+}
+
+fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+    let statement = "SELECT * FROM queen.verify_tables($1, $2)";
+    let args = [spi::uuid(tenant).into(), queue.into()];
+    spi::select("comparing tables with their indexes", statement, &args, |row| {
+        let text = row[3].value()?.unwrap_or_default();
+        Ok(Problem { partition_id: spi::read_id(&row[1])?, base: row[2].value()?, text })
+    })
+}
+
+/// Checks each segment (row of stored messages) of a partition, and checks that no offsets are missing between them.
+/// Passes each problem to the callback `report`, with the offset of the first message in the affected segment.
+fn check_segments(
+    tables: &Tables,
+    pid: i64,
+    opener: &Opener,
+    report: &mut dyn FnMut(Option<i64>, String),
+) -> Result<()> {
+    let mut expected = segment::trimmed(tables, pid) + 1;
+    let mut previous_time = i64::MIN;
+    segment::walk_all(tables, pid, |segment| {
+        let base = Some(segment.base);
+        if segment.base > expected {
+            // Check a gap in the message offsets again before reporting it, because other transactions may have deleted
+            // or committed messages while the partition was being read.
+            let mut next = expected.max(segment::trimmed(tables, pid) + 1);
+            segment::walk(tables, pid, next, segment.base - 1, |missed| {
+                next = missed.end() + 1;
+                check_segment(&missed, opener, report);
+                Ok(true)
+            })?;
+            next = next.max(segment::trimmed(tables, pid) + 1);
+            if segment.base > next {
+                report(base, format!("offsets {next} to {} are missing", segment.base - 1));
+            }
+        } else if segment.base < expected {
+            report(base, format!("the segment overlaps with the previous one, which ends at offset {}", expected - 1));
+        }
+        expected = segment.end() + 1;
+        if segment.created_at <= previous_time {
+            report(base, "the segment's creation time is not after that of the previous segment".to_owned());
+        }
+        previous_time = segment.created_at;
+        check_segment(&segment, opener, report);
+        Ok(true)
+    })
+}
+
+fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Option<i64>, String)) {
+    pgrx::check_for_interrupts!();
+    let base = Some(segment.base);
+    let opened = segment.open().and_then(|opened| {
+        opened.segment().verify().map_err(|e| segment.damaged(&e.to_string(), e.kind()))?;
+        Ok(opened)
+    });
+    let opened = match opened {
+        Ok(opened) => opened,
+        Err(e) => return report(base, e.message),
+    };
+    for i in 0..segment.frames as usize {
+        match opened.frame(i) {
+            Err(e) => report(base, e.to_string()),
+            Ok(frame) if frame.encrypted => {
+                let (_, is_still_encrypted) = opener.open(frame.payload, frame.encrypted);
+                if is_still_encrypted {
+                    report(base, format!("message {i} of the segment is encrypted with a key that is not configured"));
+                }
+            }
+            Ok(_) => {}
+        }
+    }
+}
+
+/// Checks that the cursor and the lease of a consumer group do not point beyond the last message of the partition.
+fn check_cursor(tables: &Tables, gid: i64, pid: i64, report: &mut dyn FnMut(Option<i64>, String)) {
+    if let Some(received) = ReceivedMessages::read(tables, gid, pid) {
+        let end = segment::tail(tables, pid, Visibility::LatestSnapshot).offset;
+        if received.upto > end {
+            let text =
+                format!("a group has received messages up to offset {}, past the last offset {end}", received.upto);
+            report(None, text);
+        }
+        let mut ranges: Vec<(i64, i64)> = received.unsettled.iter().map(|one| (one.first, one.last)).collect();
+        ranges.sort_unstable();
+        if ranges.iter().any(|&(_, last)| last > received.upto) || !ranges.is_sorted_by(|one, next| one.1 < next.0) {
+            report(None, "rows in queen.delivery overlap, or name messages that the group has not received".to_owned());
+        }
+        return;
+    }
+    let Some(cursor) = cursor::newest(tables, gid, pid) else { return };
+    let delivered = cursor.lease.as_ref().map_or(cursor.committed, |lease| lease.batch_end.max(cursor.committed));
+    // Read the partition's last offset after reading the consumer group's cursor, because other transactions may append
+    // messages and move the cursor in the meantime.
+    let mut end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
+    if delivered > end {
+        // Read the partition's last offset again, because a read can miss the newest messages if other transactions
+        // append and delete messages at the same time.
+        end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
+    }
+    if cursor.committed > end {
+        let text = format!(
+            "the cursor of a group is at offset {}, past the end {end}, so the group would miss the next messages; move it \
+             back with queen.seek",
+            cursor.committed
+        );
+        report(None, text);
+    }
+    if cursor.lease.is_some_and(|lease| lease.batch_end > end || lease.batch_end < cursor.committed) {
+        report(None, "a lease reaches outside of the stored messages".to_owned());
+    }
+}

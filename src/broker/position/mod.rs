@@ -1,0 +1,3 @@
+//! Where a consumer group stands in a partition.
+
+pub mod progress;

@@ -1,0 +1,142 @@
+//! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
+//! `append.rs` inserts the messages, and `pg/transaction.rs` decides whether the commit waits for the WAL flush.
+
+use crate::broker::inspect::find_message;
+use crate::broker::produce::append::append;
+use crate::broker::produce::encryption;
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil};
+use crate::broker::produce::pending::{self, Added};
+use crate::broker::produce::unique::{self, Caller};
+use crate::error::{Error, ErrorKind, Result, error};
+use crate::pg::clock;
+use crate::pg::table::Tables;
+use crate::pg::transaction::nest_level;
+use crate::settings;
+use crate::tables::{partition, queue};
+use queen_core::options::Interface;
+use queen_core::payload::PushItem;
+use queen_core::{deadline, names};
+
+pub struct Deferred {
+    /// The message id or, for a duplicate, the id of the original message.
+    pub message_id: u128,
+    pub duplicate: bool,
+    /// For a duplicate, the partition and offset of the original message, or `None` if this transaction has not stored
+    /// the original message yet.
+    pub original: Option<(u128, i64)>,
+}
+
+/// Checks a push, and keeps it in memory until the transaction commits. Returns an error if the queue's encryption key
+/// is missing, or if the message's deadline is invalid, because the commit would otherwise fail.
+pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
+    let queue = match &push.transaction_id {
+        Some(_) => queue::find(tables, push.tenant, &push.queue)?,
+        // Without a deduplication key, the push need not search its queue for duplicates, so a possibly outdated cache
+        // entry for the queue is enough. The queue cache may miss a queue created in the last second, but the queue is
+        // looked up again at commit.
+        None => queue::find_recent(tables, push.tenant, &push.queue)?,
+    };
+    if let Some(queue) = queue {
+        encryption::sealer(&queue.name, &queue.options)?;
+        if queue.options.deadlines {
+            check_deadline(push.headers.as_deref())?;
+        }
+        let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
+        if let Some(transaction_id) = push.transaction_id.as_deref()
+            && (window > 0 || push.unique_until.is_some())
+            && let Some(partition) = partition::find(tables, queue.qid, &push.partition)
+            && let Some(original) = match push.unique_until {
+                Some(until) => unique::original(tables, &queue, &partition, transaction_id, until, Caller::Push)?,
+                None => find_message::duplicate(tables, partition.pid, transaction_id, clock::now() - window)?,
+            }
+        {
+            // With `UniqueUntil::Started`, keep a duplicate push in memory, and check it again at commit, because it
+            // stops being a duplicate if a consumer gets the original message before then.
+            if push.unique_until == Some(UniqueUntil::Started) {
+                pending::add(pending::owned(push), nest_level());
+            }
+            let place = Some((partition.id, original.offset));
+            return Ok(Deferred { message_id: original.message_id, duplicate: true, original: place });
+        }
+    }
+    let (message_id, duplicate) = match pending::add(pending::owned(push), nest_level()) {
+        Added::Queued(id) => (id, false),
+        Added::Duplicate(id) => (id, true),
+    };
+    Ok(Deferred { message_id, duplicate, original: None })
+}
+
+/// Appends messages immediately instead of at commit. Creates missing queues with the default options of the interface
+/// (SQL or HTTP) that the client has used.
+///
+/// # Errors
+/// If an item is invalid, the error text begins with the item's position in `items`.
+pub fn push_now<'a>(
+    tables: &Tables,
+    tenant: u128,
+    items: Vec<PushItem<'a>>,
+    interface: Interface,
+) -> Result<Vec<(Push<'a>, Pushed)>> {
+    let mut pushes = Vec::with_capacity(items.len());
+    for (n, item) in items.into_iter().enumerate() {
+        pushes.push(checked(tables, tenant, item, interface).map_err(|mut e| {
+            e.message = format!("item {n}: {}", e.message);
+            e
+        })?);
+    }
+    let results = append(tables, &pushes, TransactionPhase::Running)?;
+    Ok(pushes.into_iter().zip(results).collect())
+}
+
+/// Validates one message of a push request, and converts it to a [`Push`].
+pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
+    names::check_queue(&item.queue)?;
+    names::check_partition(&item.partition)?;
+    if let Some(transaction_id) = &item.transaction_id {
+        names::check_transaction_id(transaction_id)?;
+    }
+    if let Some(producer) = &item.producer {
+        names::check_producer(producer)?;
+    }
+    check_payload_size(item.payload)?;
+    if let Err(e) = check_deadline(item.headers) {
+        // An invalid deadline in the headers of a message is an error only if the queue has the option `deadlines`.
+        // Check whether the queue enforces deadlines only after finding a message with an invalid one, because such
+        // messages are rare.
+        let queue = queue::find_recent(tables, tenant, &item.queue)?;
+        if queue.is_some_and(|queue| queue.options.deadlines) {
+            return Err(e);
+        }
+    }
+    Ok(Push {
+        transaction_id: item.transaction_id,
+        trace_id: item.trace_id,
+        headers: item.headers.map(Into::into),
+        producer: item.producer,
+        interface,
+        ..Push::new(tenant, item.queue, item.partition, item.payload)
+    })
+}
+
+pub fn check_payload_size(payload: &str) -> Result<()> {
+    check_size("payload", payload)
+}
+
+/// Returns an error if `json` exceeds the size limit of payloads. `name` is what the error text calls the value, for
+/// example "payload".
+pub fn check_size(name: &str, json: &str) -> Result<()> {
+    let limit = settings::max_payload_bytes();
+    if json.len() > limit {
+        let message = format!("the {name} has {} bytes, the limit queen.max_payload_bytes is {limit}", json.len());
+        return Err(error(ErrorKind::PayloadTooLarge, message));
+    }
+    Ok(())
+}
+
+/// Returns an error if a message's headers contain an invalid deadline for its delivery.
+pub fn check_deadline(headers: Option<&str>) -> Result<()> {
+    match headers.map(|headers| deadline::from_headers(headers.as_bytes())) {
+        Some(Err(e)) => Err(Error::from(e)),
+        _ => Ok(()),
+    }
+}

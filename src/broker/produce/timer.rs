@@ -1,0 +1,306 @@
+//! Timers: scheduled messages, which clients push now, and which are stored in their queue later.
+//!
+//! A timer is a row of `queen.timer` with one scheduled message. A scheduled message stays outside its queue until it
+//! is due, so a timer delays neither other messages nor retention. When a scheduled message is due, one transaction
+//! appends it to the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers,
+//! sidecars, `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their queues.
+
+use crate::broker::produce::append::append;
+use crate::broker::produce::encryption::{self, Opener};
+use crate::broker::produce::message::{Push, TransactionPhase, new_message_id_at};
+use crate::broker::produce::pending::count_duplicates;
+use crate::broker::produce::push::check_deadline;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::advisory_lock::{Creation, lock};
+use crate::pg::lock_timeout::with_lock_timeout;
+use crate::pg::row::IfLocked;
+use crate::pg::subtransaction::{Failure, attempt};
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::settings;
+use crate::tables::hold;
+use crate::tables::queue;
+use crate::tables::timer::{self, NewTimer, Timer};
+use queen_core::options::Interface;
+use queen_core::payload::TimerOperation;
+use queen_core::{id, names};
+use std::cell::Cell;
+use std::time::Duration;
+
+/// Maximum number of due scheduled messages that one transaction appends to their queues.
+const MAX_BATCH: usize = 1000;
+/// Maximum total payload size of the scheduled messages that one transaction appends to their queues, in bytes.
+const MAX_BATCH_BYTES: i64 = 4 << 20;
+/// Maximum time to wait for a partition's lock before postponing its scheduled messages.
+const PARTITION_WAIT: Duration = Duration::from_millis(50);
+/// Maximum time until the next search for scheduled messages that are due.
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum time until the next search for due messages, if other sessions have locked all of them.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time until the next search for due messages, if another session is already appending them to their queues.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+/// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The later
+/// a scheduled message is, the longer queen waits after failing to append it: a message that is 5 seconds late is
+/// retried after 5 seconds.
+const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
+
+/// Minimum time between two searches for due timers that start at the beginning of the index, in microseconds. Slow
+/// full searches for due timers run less often, so that they use at most 5% of a session's time.
+const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
+
+thread_local! {
+    /// Two times: the lower bound on `due_at` for this session's next index scan for timers, and when the session next
+    /// scans without that bound.
+    ///
+    /// Most searches for due timers skip the beginning of the index, where deleted rows pile up while an old snapshot
+    /// blocks VACUUM. The index of timers must sometimes be scanned from the beginning, because a slow transaction can
+    /// commit a timer whose due time is long past.
+    static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
+}
+
+/// A scheduled message.
+pub struct Scheduled {
+    pub message_id: u128,
+    pub deliver_at: i64,
+    /// Whether the message has replaced another scheduled message with the same key.
+    pub replaced: bool,
+}
+
+/// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message
+/// id. If `deliver_at` is in the past, the message is due now. The caller must validate the argument `push`.
+///
+/// # Errors
+/// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
+/// encryption key is missing, or if `key` or the message's deadline is invalid.
+pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at: i64) -> Result<Scheduled> {
+    if let Some(key) = key {
+        names::check_timer_key(key)?;
+    }
+    let now = clock::now();
+    let deliver_at = deliver_at.max(now);
+    let horizon = settings::timer_horizon_days();
+    if deliver_at - now > i64::from(horizon) * 86_400_000_000 {
+        let message = format!("a message can be scheduled at most {horizon} days ahead (queen.timer_horizon_days)");
+        return Err(error(ErrorKind::TimerHorizonExceeded, message));
+    }
+    let mut sealed = None;
+    if let Some(queue) = queue::find(tables, push.tenant, &push.queue)? {
+        if queue.options.deadlines {
+            check_deadline(push.headers.as_deref())?;
+        }
+        if let Some(ring) = encryption::sealer(&queue.name, &queue.options)? {
+            sealed = Some(ring.encrypt(push.payload.as_bytes())?);
+        }
+    }
+    let message_id = new_message_id_at(deliver_at);
+    let mut buffer = [0; 36];
+    let replaced = timer::put(&NewTimer {
+        tenant: push.tenant,
+        queue: &push.queue,
+        key: key.unwrap_or_else(|| id::write(message_id, &mut buffer)),
+        partition: &push.partition,
+        deliver_at,
+        message_id,
+        transaction_id: push.transaction_id.as_deref(),
+        payload: sealed.as_deref().unwrap_or(&push.payload),
+        is_encrypted: sealed.is_some(),
+        headers: push.headers.as_deref(),
+        trace_id: push.trace_id,
+        producer: push.producer.as_deref(),
+        interface: push.interface,
+        now,
+    });
+    transaction::wake_worker_at(deliver_at);
+    Ok(Scheduled { message_id, deliver_at, replaced })
+}
+
+/// The result of one operation that schedules or cancels a message.
+pub struct Applied {
+    pub queue: String,
+    pub key: String,
+    /// The scheduled message's `transaction_id` or, if the client tried to cancel a message that does not exist, the
+    /// `transaction_id` in its request.
+    pub transaction_id: Option<String>,
+    /// The scheduled message, or `None` if the operation cancels a message.
+    pub scheduled: Option<Scheduled>,
+    /// Whether the operation has replaced or cancelled an existing scheduled message.
+    pub existed: bool,
+}
+
+/// Schedules and cancels messages. Returns one result for each element of `operations`, in the same order.
+///
+/// # Errors
+/// Returns `TimersBadRequest` if an operation is invalid, and passes on the other errors of [`schedule`].
+pub fn apply(
+    tables: &Tables,
+    tenant: u128,
+    operations: Vec<TimerOperation<'_>>,
+    producer: Option<&str>,
+    interface: Interface,
+) -> Result<Vec<Applied>> {
+    let mut operations: Vec<_> = operations.into_iter().enumerate().collect();
+    // Sort the operations by queue and timer key, because all transactions must lock timers in the same order to avoid
+    // deadlocks.
+    operations.sort_unstable_by(|(_, a), (_, b)| (&a.queue, &a.key).cmp(&(&b.queue, &b.key)));
+    let mut results = Vec::with_capacity(operations.len());
+    for (position, operation) in operations {
+        let applied = apply_one(tables, tenant, operation, producer, interface).map_err(|mut e| {
+            if e.kind.http_status() == 400 {
+                e.kind = ErrorKind::TimersBadRequest;
+            }
+            e.message = format!("timer operation {position}: {}", e.message);
+            e
+        })?;
+        results.push((position, applied));
+    }
+    results.sort_unstable_by_key(|(position, _)| *position);
+    Ok(results.into_iter().map(|(_, applied)| applied).collect())
+}
+
+fn apply_one(
+    tables: &Tables,
+    tenant: u128,
+    operation: TimerOperation<'_>,
+    producer: Option<&str>,
+    interface: Interface,
+) -> Result<Applied> {
+    let TimerOperation { queue, key, transaction_id, message } = operation;
+    names::check_queue(&queue)?;
+    names::check_timer_key(&key)?;
+    if let Some(transaction_id) = &transaction_id {
+        names::check_transaction_id(transaction_id)?;
+    }
+    let mut applied = Applied {
+        queue: queue.to_string(),
+        key: key.to_string(),
+        transaction_id: transaction_id.as_deref().map(str::to_owned),
+        scheduled: None,
+        existed: false,
+    };
+    match message {
+        Some(message) => {
+            names::check_partition(&message.partition)?;
+            let push = Push {
+                transaction_id,
+                producer: producer.map(Into::into),
+                interface,
+                ..Push::new(tenant, queue, message.partition, &message.payload)
+            };
+            let deliver_at = clock::now().saturating_add(message.delay);
+            let scheduled = schedule(tables, &push, Some(&key), deliver_at)?;
+            applied.existed = scheduled.replaced;
+            applied.scheduled = Some(scheduled);
+        }
+        None => {
+            if let Some(of_timer) = timer::delete(tenant, &queue, &key, None) {
+                applied.existed = true;
+                applied.transaction_id = Some(of_timer);
+            }
+        }
+    }
+    Ok(applied)
+}
+
+/// Appends a batch of due scheduled messages to their queues, in the caller's transaction. If `tenant` is `None`,
+/// handles the timers of all tenants. Returns how long the caller should wait before the next call, which is zero if
+/// more messages may be due now.
+///
+/// Only one session at a time appends scheduled messages, so that each partition gets its messages in the order of
+/// their due times. Tenants get equal shares of each batch of timers, so that a busy tenant does not delay the others.
+pub fn fire(tenant: Option<u128>) -> Duration {
+    if !settings::fire_timers() {
+        return MAX_INTERVAL;
+    }
+    if !lock(Creation::Timers, IfLocked::Skip) {
+        return BUSY_INTERVAL;
+    }
+    let now = clock::now();
+    let (mut from, mut full_search_at) = SEARCH_FROM.get();
+    // If the system clock was set back, scan the index of timers from the beginning, because the scan would otherwise
+    // start at a due time that is now in the future.
+    let is_full_search = now < from || now >= full_search_at;
+    if is_full_search {
+        from = i64::MIN;
+    }
+    let demand = timer::demand(tenant, from, now);
+    if is_full_search {
+        full_search_at = now + FULL_SEARCH_INTERVAL.max((clock::now() - now) * 20);
+    }
+    let earliest = demand.iter().filter_map(|tenant| tenant.due).min();
+    SEARCH_FROM.set((earliest.unwrap_or(now).min(now - FULL_SEARCH_INTERVAL), full_search_at));
+
+    let due = demand.iter().filter(|tenant| tenant.due.is_some()).map(|tenant| tenant.tenant);
+    let due: Vec<u128> = due.take(MAX_BATCH).collect();
+    if !due.is_empty() {
+        if hold::begin_work().is_err() {
+            return hold::RETRY_INTERVAL;
+        }
+        let share = due.len() as i64;
+        let timers = timer::lock_due(&due, from, now, MAX_BATCH as i64 / share, MAX_BATCH_BYTES / share);
+        if !timers.is_empty() {
+            store_or_postpone(&timers);
+            return Duration::ZERO;
+        }
+    }
+    let mut next = demand.iter().filter_map(|tenant| tenant.next).min().unwrap_or(i64::MAX);
+    if !is_full_search {
+        next = next.min(full_search_at);
+    }
+    let longest = if due.is_empty() { MAX_INTERVAL } else { RETRY_INTERVAL };
+    Duration::from_micros((next - now) as u64).min(longest)
+}
+
+/// Appends the messages of `timers`, which must be sorted by target partition, to their queues. If the batch of timers
+/// fails, retries each partition separately, so that a locked or damaged partition does not delay the others. If one
+/// scheduled message cannot be appended, postpones all of the batch's timers for the same partition.
+fn store_or_postpone(timers: &[Timer]) {
+    let Err(problem) = store(timers) else { return };
+    let mut partitions = timers.chunk_by(|a, b| a.destination() == b.destination()).peekable();
+    let Some(first) = partitions.next() else { return };
+    if partitions.peek().is_some() {
+        store_or_postpone(first);
+        partitions.for_each(store_or_postpone);
+        return;
+    }
+    let now = clock::now();
+    let pause = (now - first[0].deliver_at).clamp(RETRY_PAUSE.0, RETRY_PAUSE.1);
+    timer::postpone_locked(timers, now + pause, &names::clean_error_text(&problem));
+}
+
+/// Appends the messages of `timers` to their queues and deletes the timers, or changes nothing and returns an error
+/// text.
+fn store(timers: &[Timer]) -> std::result::Result<(), String> {
+    let stored = attempt(|| {
+        let opener = Opener::new();
+        let pushes = timers.iter().map(|timer| as_push(timer, &opener)).collect::<Result<Vec<_>>>()?;
+        let tables = Tables::default();
+        let results = with_lock_timeout(PARTITION_WAIT, || append(&tables, &pushes, TransactionPhase::Running))?;
+        count_duplicates(&tables, &pushes, &results)?;
+        timer::delete_locked(timers);
+        Ok::<_, crate::error::Error>(())
+    });
+    stored.map_err(Failure::into_message)
+}
+
+fn as_push<'a>(timer: &'a Timer, opener: &Opener) -> Result<Push<'a>> {
+    let mut push = Push {
+        transaction_id: timer.transaction_id.as_deref().map(Into::into),
+        trace_id: timer.trace_id,
+        headers: timer.headers.as_deref().map(Into::into),
+        producer: timer.producer.as_deref().map(Into::into),
+        id: Some(timer.message_id),
+        interface: timer.interface,
+        ..Push::new(timer.tenant, &*timer.queue, &*timer.partition, &timer.payload)
+    };
+    if timer.is_encrypted {
+        let (payload, is_still_encrypted) = opener.open(timer.payload.as_bytes(), true);
+        if is_still_encrypted {
+            return Err(error(
+                ErrorKind::EncryptionUnavailable,
+                "the message is encrypted with a key that is not configured",
+            ));
+        }
+        push.payload = payload.into_owned().into();
+    }
+    Ok(push)
+}

@@ -1,0 +1,89 @@
+//! Creates queues with options, and changes the options of existing queues.
+
+use crate::broker::consume::delivery_hints;
+use crate::error::{Error, ErrorKind, Result, error};
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::tables::queue::{self, Queue};
+use crate::tables::{compatible_release, dlq_event, parallel_cursor};
+use queen_core::options::{Interface, Mode, QueueOptions};
+
+/// Whether a caller may change the governance options, which decide who approves replays and which data is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Governance {
+    Allowed,
+    /// The caller may set them only for a new queue, and never `deadLetterEffect`, which names a function to run.
+    Refused,
+}
+
+/// Changes options of a queue, given as a JSON object, and creates the queue if it does not exist. Returns all options
+/// of the queue. The default options depend on `interface` (SQL or the HTTP API).
+pub fn configure(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    changes: &str,
+    mode: Mode,
+    interface: Interface,
+    governance: Governance,
+) -> Result<QueueOptions> {
+    // Take a lock on the queue's name before reading the options, so that concurrent changes do not undo each other.
+    queue::lock_name(tables, tenant, name);
+    let (compatibility, defaults) = (compatible_release::read(), compatible_release::queue_defaults(interface)?);
+    let Some(queue) = queue::find(tables, tenant, name)? else {
+        let options = compatibility.change_options(&defaults, changes, mode, &defaults)?;
+        if governance == Governance::Refused && !options.dead_letter_effect.is_empty() {
+            return Err(needs_admin("setting deadLetterEffect"));
+        }
+        queue::create(tables, tenant, name, options.clone())?;
+        audit(name, &defaults, &options);
+        return Ok(options);
+    };
+    let options = compatibility.change_options(&queue.options, changes, mode, &defaults)?;
+    if governance == Governance::Refused
+        && let Some(serde_json::Value::Object(changed)) = queue.options.governance_changes(&options)
+    {
+        let names: Vec<&str> = changed.keys().map(String::as_str).collect();
+        return Err(needs_admin(&format!("changing {} of an existing queue", names.join(", "))));
+    }
+    if options.parallel < queue.options.parallel && parallel_cursor::any_of_queue(tables, queue.qid) {
+        let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
+                       partitions, in any order";
+        return Err(error(ErrorKind::InvalidOption, message).with_hint(
+            "Stop the producers, and the consumers when they have finished. Then drop each group with \
+             queen.drop_consumer_group, change the option, and call queen.seek(queue, group, to_end => true). Without \
+             the seek, a group may get all stored messages again.",
+        ));
+    }
+    queue::set_options(queue.qid, &options);
+    audit(name, &queue.options, &options);
+    announce(tables, &queue, &options);
+    Ok(options)
+}
+
+fn needs_admin(action: &str) -> Error {
+    error(ErrorKind::PermissionDenied, format!("{action} needs the role queen_admin"))
+        .with_hint("Call queen.configure as a member of queen_admin, or use a current sidecar as an admin client.")
+}
+
+/// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
+fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
+    let old = &queue.options;
+    let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
+    // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
+    let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
+    if is_faster {
+        delivery_hints::sweep_for_shorter_delay(tables, queue.qid);
+    }
+    let has_new_limits = new.concurrency_limits() != old.concurrency_limits();
+    if is_faster || has_new_limits || (&new.namespace, &new.task) != (&old.namespace, &old.task) {
+        transaction::wake_consumers(queue.qid);
+    }
+}
+
+/// Records in the audit log any change to sensitive options, such as those for replay approval and retention.
+fn audit(queue: &str, old: &QueueOptions, new: &QueueOptions) {
+    if let Some(changes) = old.governance_changes(new) {
+        dlq_event::note("queue_configured", None, Some(queue), &serde_json::json!({"options": changes}));
+    }
+}

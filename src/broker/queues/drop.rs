@@ -1,0 +1,102 @@
+//! Drops a queue with all its data.
+
+use crate::broker::consume::delivery_hints;
+use crate::broker::groups::drop::remove_parallel_cursors;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::invalidation::queues_changed;
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::pg::{spi, transaction};
+use crate::tables::cursor::{self, LockedCursor};
+use crate::tables::queue::{self, Queue};
+use crate::tables::{dead_letter, dlq_event, partition, subscription, timer};
+use queen_core::options::QueueOptions;
+
+/// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
+/// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
+/// snapshot hides new messages.
+pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
+    if transaction::old_snapshot() {
+        let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
+        return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
+    }
+    // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that moves
+    // a due message into the queue takes its locks in the same order.
+    let had_timers = timer::delete_of_queue(tenant, name);
+    queue::lock_name(tables, tenant, name);
+    let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(had_timers) };
+    drop_locked(tables, &queue);
+    Ok(true)
+}
+
+/// Waits for running pops, acknowledgments and pushes of the queue. To avoid deadlocks, first locks the rows of the
+/// queue's groups (tables `ready`, `cursor`, `parallel_cursor` and `delivery`), and then all partitions in order of
+/// name. A transaction that both acknowledges and pushes also locks its group's cursors before any partition.
+fn drop_locked(tables: &Tables, queue: &Queue) {
+    // To avoid deadlocks with replays, which lock a dead letter before its partition, delete the dead letters first.
+    // Dead letters that are created while the queue is being dropped are deleted at the end of this function.
+    let mut records = dead_letter::purge(queue.tenant, &queue.name, None);
+    subscription::lock_all_groups(queue.qid);
+    queues_changed();
+    delivery_hints::remove_of_queue(queue.qid);
+    lock_cursors(tables, queue.qid);
+    remove_parallel_cursors(tables, &subscription::of_queue(tables, queue.qid));
+    partition::prevent_creation(queue.qid);
+    delete(
+        queue.qid,
+        &[
+            // Wait until all transactions that have locked the queue's row, for example to create a partition, have
+            // ended.
+            "SELECT FROM queen.queue WHERE qid = $1 FOR UPDATE",
+            "SELECT pid FROM queen.partition WHERE qid = $1 ORDER BY name FOR UPDATE",
+        ],
+    );
+    delivery_hints::remove_of_queue(queue.qid);
+    delete(
+        queue.qid,
+        &[
+            "DELETE FROM queen.cursor c USING queen.subscription s WHERE s.qid = $1 AND c.gid = s.gid",
+            "DELETE FROM queen.parallel_cursor c USING queen.subscription s WHERE s.qid = $1 AND c.gid = s.gid",
+            "DELETE FROM queen.delivery d USING queen.subscription s WHERE s.qid = $1 AND d.gid = s.gid",
+            "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
+            "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
+            "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
+            "DELETE FROM queen.subscription WHERE qid = $1",
+            "DELETE FROM queen.dropped_duplicate WHERE qid = $1",
+            "DELETE FROM queen.partition WHERE qid = $1",
+            "DELETE FROM queen.queue WHERE qid = $1",
+        ],
+    );
+    records += dead_letter::purge(queue.tenant, &queue.name, None);
+    // Record sensitive options, such as those for replay approval and retention, in the audit log, because dropping and
+    // recreating a queue resets them.
+    let governance = queue.options.governance_changes(&QueueOptions::configured_default());
+    dlq_event::note(
+        "queue_dropped",
+        None,
+        Some(&queue.name),
+        &serde_json::json!({"records": records, "options": governance}),
+    );
+    // Wake the queue's waiting consumers, because they must pop again to subscribe to a new queue of the same name.
+    transaction::wake_consumers(queue.qid);
+}
+
+fn delete(qid: i64, statements: &[&str]) {
+    queues_changed();
+    for statement in statements {
+        spi::execute("dropping a queue", statement, &[qid.into()]);
+    }
+}
+
+/// Locks the cursors of all groups, and waits for transactions that are creating cursors.
+fn lock_cursors(tables: &Tables, qid: i64) {
+    let mut groups = subscription::of_queue(tables, qid);
+    groups.sort_by(|a, b| a.name.cmp(&b.name));
+    for group in groups {
+        for pid in cursor::of_group(tables, group.gid) {
+            if let LockedCursor::Missing = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait) {
+                cursor::cancel_creation(group.gid, pid);
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Runs automatic maintenance in short steps: applies the retention of all queues, and deletes unused rows.
+//!
+//! The table `queen.maintenance_progress` stores when the next maintenance step is due, and the queue and partition at
+//! which the last step has stopped. Background workers, sidecars and `CALL queen.run_maintenance()` all call [`step`],
+//! and continue each other's work.
+
+use crate::broker::consume::delivery_hints;
+use crate::broker::dead_letters::plan;
+use crate::broker::groups::drop;
+use crate::broker::queues::retention::{self, EmptyPartition, Removed};
+use crate::error::Result;
+use crate::pg::advisory_lock::{Creation, lock};
+use crate::pg::row::IfLocked;
+use crate::pg::subtransaction::attempt;
+use crate::pg::table::Tables;
+use crate::pg::{clock, spi};
+use crate::settings;
+use crate::tables::hold;
+use crate::tables::maintenance_progress::Progress;
+use crate::tables::{compatible_release, cursor, delivery, dlq_tally, parallel_cursor, queue};
+use std::time::Duration;
+
+/// Minimum time between two maintenance rounds, each of which goes through all queues.
+const ROUND_INTERVAL: Duration = Duration::from_secs(30);
+/// Maintenance pauses at least this many times as long as it has worked, so it uses at most 5% of a CPU core.
+const PAUSE_FACTOR: i64 = 20;
+/// Time after which a maintenance step stops, so that its transaction can commit.
+const MAX_STEP: Duration = Duration::from_millis(200);
+/// Minimum time between two deletions of rows that queen's tables no longer need ([`tidy`]).
+const TIDY_INTERVAL: Duration = Duration::from_secs(300);
+/// Time after which a session tries again to run maintenance, if another session is running it.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+fn micros(duration: Duration) -> i64 {
+    duration.as_micros() as i64
+}
+
+/// Runs the next step of automatic maintenance in the caller's transaction, if the step is due. Returns how long the
+/// caller should wait before the next call, which is zero if more maintenance is due now. Does nothing if another
+/// session is running maintenance, if `queen.automatic_maintenance` is off, or during a [`hold`].
+pub fn step() -> Duration {
+    if !settings::automatic_maintenance() {
+        return ROUND_INTERVAL;
+    }
+    if !lock(Creation::Maintenance, IfLocked::Skip) {
+        return RETRY_INTERVAL;
+    }
+    let mut progress = Progress::read();
+    let began = clock::now();
+    if progress.due_at > began {
+        return Duration::from_micros((progress.due_at - began) as u64).min(ROUND_INTERVAL);
+    }
+    if hold::begin_work().is_err() {
+        return hold::RETRY_INTERVAL;
+    }
+    let finished = apply_retention(&mut progress, began + micros(MAX_STEP));
+    if finished && began - progress.tidied_at >= micros(TIDY_INTERVAL) {
+        tidy();
+        progress.tidied_at = began;
+    }
+    let now = clock::now();
+    progress.spent += now - began;
+    if finished {
+        progress.due_at = now + micros(ROUND_INTERVAL).max(PAUSE_FACTOR * progress.spent);
+        progress.ended_at = now;
+        progress.last_spent = std::mem::take(&mut progress.spent);
+    }
+    progress.write();
+    if finished { ROUND_INTERVAL } else { Duration::ZERO }
+}
+
+/// Runs all maintenance for a tenant's queues in the caller's transaction, even if it is not due yet. Returns `None` if
+/// another session is running maintenance, or during a [`hold`].
+pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)>> {
+    if let Err(hold) = hold::begin_work() {
+        pgrx::warning!("maintenance is skipped, because {hold}");
+        return Ok(None);
+    }
+    if !lock(Creation::Maintenance, IfLocked::Skip) {
+        return Ok(None);
+    }
+    let mut removed = Removed::default();
+    for queue in queue::of_tenant(tables, tenant)? {
+        drop::drop_idle(tables, &queue);
+        retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
+    }
+    Ok(Some((removed, tidy())))
+}
+
+/// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
+/// queue, or `false` if it has to stop earlier, at the time `until`.
+fn apply_retention(progress: &mut Progress, until: i64) -> bool {
+    while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
+        if qid != progress.qid {
+            (progress.qid, progress.pid) = (qid, 0);
+        }
+        // If deleting the old messages of one queue fails, continue with the other queues.
+        match attempt(|| apply_retention_to(qid, progress.pid, until)) {
+            Ok(Some(pid)) => {
+                progress.pid = pid;
+                return false;
+            }
+            Ok(None) => {}
+            Err(failure) => warn_of_failure(qid, &failure.into_message()),
+        }
+        (progress.qid, progress.pid) = (qid + 1, 0);
+    }
+    (progress.qid, progress.pid) = (0, 0);
+    true
+}
+
+/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the id of
+/// the last cleaned partition if it has to stop at the time `until`, or `None` if the queue is finished.
+fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
+    let tables = Tables::default();
+    let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
+    if after == 0 {
+        drop::drop_idle(&tables, &queue);
+    }
+    let empty_partition =
+        if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
+    retention::apply(&tables, &queue, after, Some(until), empty_partition, &mut Removed::default())
+}
+
+fn warn_of_failure(qid: i64, message: &str) {
+    let name = queue::name_of(&Tables::default(), qid).map(|(_, name)| name).unwrap_or_default();
+    pgrx::warning!("retention has deleted no messages of queue {name:?} in this round: {message}");
+}
+
+#[derive(Default)]
+pub struct Tidied {
+    pub orphans: i64,
+    pub processed: i64,
+}
+
+/// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
+/// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
+fn tidy() -> Tidied {
+    let orphans = delivery_hints::remove_orphans()
+        + cursor::remove_orphans()
+        + delivery::remove_orphans()
+        + parallel_cursor::remove_orphans()
+        + parallel_cursor::remove_outdated();
+    merge_counters();
+    dlq_tally::merge();
+    let processed = delete_processed();
+    plan::end_expired_plans(None);
+    Tidied { orphans, processed }
+}
+
+fn merge_counters() {
+    let statement = "WITH many AS (SELECT qid FROM queen.dropped_duplicate GROUP BY qid HAVING count(*) > 1), \
+              gone AS (DELETE FROM queen.dropped_duplicate d USING many m WHERE d.qid = m.qid RETURNING d.*) \
+         INSERT INTO queen.dropped_duplicate SELECT qid, sum(pushes) FROM gone GROUP BY qid";
+    spi::execute("merging counters", statement, &[]);
+}
+
+/// Deletes at most 100,000 of the old rows in which `queen.process_once` has recorded processed messages.
+fn delete_processed() -> i64 {
+    let statement = "DELETE FROM queen.processed_message m USING (SELECT tenant, consumer, message_id \
+           FROM queen.processed_message WHERE at < now() - make_interval(days => $1) LIMIT 100000) old \
+          WHERE m.tenant = old.tenant AND m.consumer = old.consumer AND m.message_id = old.message_id";
+    spi::execute("deleting processed messages", statement, &[settings::processed_message_days().into()])
+}

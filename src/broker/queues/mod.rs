@@ -1,0 +1,6 @@
+//! Configures, cleans and drops queues.
+
+pub mod configure;
+pub mod drop;
+pub mod maintenance;
+pub mod retention;

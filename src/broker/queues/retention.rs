@@ -1,0 +1,203 @@
+//! Retention: deletes the oldest messages of partitions according to the options of their queue. Messages that share a
+//! table row (a segment) are only deleted together.
+//!
+//! Also drops empty partitions, so that they do not pile up in queues with a partition per customer or job. If a client
+//! pushes to a dropped partition, the push creates a partition with the same name and a new id.
+
+use crate::broker::inspect::find_message;
+use crate::broker::position::progress::{MAY_ROLL_BACK, ReceivedMessages, start_of};
+use crate::error::Result;
+use crate::pg::clock;
+use crate::pg::index_scan::Visibility;
+use crate::pg::row::Lock;
+use crate::pg::table::Tables;
+use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::Queue;
+use crate::tables::segment::Head;
+use crate::tables::subscription::{self, Subscription};
+use crate::tables::{cursor, delivery, segment, transaction_id};
+use queen_core::id;
+use queen_core::segment::transaction_hash;
+use std::cell::LazyCell;
+
+/// Maximum number of segments (rows of stored messages) that one call of [`trim`] deletes from a partition.
+const MAX_SEGMENTS: usize = 10_000;
+
+#[derive(Default)]
+pub struct Removed {
+    pub segments: i64,
+    pub messages: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum EmptyPartition {
+    Keep,
+    /// Drop the partition. The transaction that drops a partition must be short, because pushes to the partition wait
+    /// until the transaction ends.
+    Drop,
+}
+
+/// Deletes a queue's expired messages, in the partitions whose ids are greater than the argument `after`. If the
+/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the id of the last partition that
+/// was cleaned up. Returns `None` after cleaning up all partitions of the queue.
+pub fn apply(
+    tables: &Tables,
+    queue: &Queue,
+    after: i64,
+    until: Option<i64>,
+    empty_partition: EmptyPartition,
+    removed: &mut Removed,
+) -> Result<Option<i64>> {
+    let o = &queue.options;
+    let seconds = |n: i32| (n > 0).then(|| clock::now() - i64::from(n) * 1_000_000);
+    let age = if o.retention_enabled { seconds(o.retention_seconds) } else { None };
+    let completed = if o.retention_enabled { seconds(o.completed_retention_seconds) } else { None };
+    let evict = seconds(o.max_wait_time_seconds);
+    if age.is_none() && evict.is_none() && completed.is_none() {
+        return Ok(None);
+    }
+    let groups = subscription::of_queue(tables, queue.qid);
+    for partition in partition::all_after(tables, queue.qid, after) {
+        let passed = match completed {
+            Some(_) => passed_by_all(tables, queue, &groups, &partition)?,
+            None => None,
+        };
+        let first_in_use = LazyCell::new(|| first_in_use(tables, queue, &groups, &partition, age?));
+        let is_expired = |head: &Head| {
+            let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
+            is_older(evict)
+                || (is_older(completed) && passed.is_some_and(|passed| head.end <= passed))
+                || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
+        };
+        if trim(tables, &partition, is_expired, removed)? == Content::Nothing && empty_partition == EmptyPartition::Drop
+        {
+            drop_empty(tables, &groups, &partition);
+        }
+        pgrx::check_for_interrupts!();
+        if until.is_some_and(|until| clock::now() >= until) {
+            return Ok(Some(partition.pid));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the offset up to which all consumer groups are done with a partition's messages. Returns `None` if no group
+/// reads the partition.
+fn passed_by_all(
+    tables: &Tables,
+    queue: &Queue,
+    groups: &[Subscription],
+    partition: &Partition,
+) -> Result<Option<i64>> {
+    let mut lowest = None;
+    for group in groups {
+        // Read the cursor for parallel pops last, whatever the queue's options were when retention began, because a
+        // concurrent pop may be replacing the cursor for ordered pops by it.
+        let of_ordered = cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed);
+        let settled = match of_ordered {
+            Some(_) if !is_parallel(queue, partition, group) => of_ordered,
+            _ => ReceivedMessages::read(tables, group.gid, partition.pid)
+                .map(|received| received.settled())
+                .or(of_ordered),
+        };
+        let passed = match settled {
+            Some(settled) => settled,
+            // Do not delay retention for a group that pops only by partition name, and has never popped from this
+            // partition.
+            None if !group.registered => continue,
+            None => start_of(tables, group, partition)?,
+        };
+        lowest = Some(lowest.map_or(passed, |l: i64| l.min(passed)));
+    }
+    Ok(lowest)
+}
+
+/// Returns the lowest offset, if any, of a message whose lease or retry delay ends later than the argument `since`, or
+/// whose pop is uncommitted. Considers only groups whose consumers process the partition in parallel.
+fn first_in_use(
+    tables: &Tables,
+    queue: &Queue,
+    groups: &[Subscription],
+    partition: &Partition,
+    since: i64,
+) -> Option<i64> {
+    let first_of_group = |group: &Subscription| {
+        let popped = ReceivedMessages::of_cursor(tables, group.gid, partition.pid)?.unsettled;
+        let uncommitted =
+            popped.iter().filter(|messages| messages.due_at == MAY_ROLL_BACK).map(|messages| messages.first);
+        uncommitted.chain(delivery::first_due_after(tables, group.gid, partition.pid, since)).min()
+    };
+    groups.iter().filter(|group| is_parallel(queue, partition, group)).filter_map(first_of_group).min()
+}
+
+/// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
+/// still has a lease on messages that retention has deleted. The consumer groups' rows for a dropped partition, such as
+/// their cursors, remain until [`crate::broker::queues::maintenance`] deletes them.
+fn drop_empty(tables: &Tables, groups: &[Subscription], partition: &Partition) {
+    let now = clock::now();
+    let is_leased = |group: &Subscription| {
+        cursor::newest(tables, group.gid, partition.pid).is_some_and(|cursor| cursor.live_lease(now).is_some())
+            || ReceivedMessages::read(tables, group.gid, partition.pid)
+                .is_some_and(|received| received.unsettled.iter().any(|delivery| delivery.is_leased(now)))
+    };
+    if groups.iter().any(is_leased) || partition::try_lock_for_append(tables, partition) != Lock::Held {
+        return;
+    }
+    // Check again that the partition is empty, because an append may have committed before this transaction locked the
+    // partition.
+    if segment::tail(tables, partition.pid, Visibility::CommittedNow).written_at.is_none() {
+        partition::remove_empty(tables, partition);
+    }
+}
+
+/// Whether a partition contained messages before [`trim`].
+#[derive(PartialEq, Eq)]
+enum Content {
+    Nothing,
+    Messages,
+}
+
+fn trim(
+    tables: &Tables,
+    partition: &Partition,
+    is_expired: impl Fn(&Head) -> bool,
+    removed: &mut Removed,
+) -> Result<Content> {
+    let mut content = Content::Nothing;
+    let mut upto = None;
+    let mut ends: Vec<i64> = Vec::new();
+    segment::heads(tables, partition.pid, |head| {
+        content = Content::Messages;
+        if is_expired(head) && ends.len() < MAX_SEGMENTS {
+            ends.push(head.base);
+            upto = Some(head.end);
+            true
+        } else {
+            false
+        }
+    });
+    let Some(upto) = upto else { return Ok(content) };
+    if !partition::keep(tables, partition) {
+        return Ok(content);
+    }
+    for base in ends {
+        let Some(stored) = segment::holding(tables, partition.pid, base) else { continue };
+        // Damaged messages cannot be read, so their entries in the lookup table `transaction_id` stay, which is
+        // harmless.
+        if let Ok(parsed) = stored.parse() {
+            for i in 0..parsed.len() {
+                let offset = stored.base + i as i64;
+                let late = parsed.id(i).filter(|&id| !find_message::is_found_by_time(id, stored.created_at));
+                let of_id = late.map(|message_id| transaction_hash(&id::format(message_id)));
+                for hash in parsed.hash(i).filter(|&hash| hash != 0).into_iter().chain(of_id) {
+                    transaction_id::delete(tables, partition.pid, hash, offset);
+                }
+            }
+        }
+        removed.segments += 1;
+        removed.messages += stored.frames;
+    }
+    segment::trim(tables, partition.pid, upto);
+    Ok(content)
+}

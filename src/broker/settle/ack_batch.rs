@@ -1,0 +1,171 @@
+//! Applies several acknowledgments, which can belong to several partitions.
+
+use crate::broker::settle::acks::{self, Ack, Reached};
+use crate::broker::settle::lease;
+use crate::error::{Error, Result};
+use crate::pg::table::Tables;
+use crate::tables::partition;
+use crate::tables::subscription::QUEUE_MODE;
+use queen_core::ack::{AckResult, INVALID_LEASE};
+use queen_core::names;
+use queen_core::payload::{AckItem, AckRequest};
+use std::collections::BTreeMap;
+
+pub struct Acknowledged {
+    pub transaction_id: String,
+    pub result: AckResult,
+}
+
+/// The acknowledgments of one request that have the same partition and lease id.
+struct LeaseAcks<'a> {
+    /// Index of the request.
+    request: usize,
+    lease: Option<u128>,
+    acks: Vec<Ack<'a>>,
+    /// The index of each acknowledgment in its request.
+    positions: Vec<usize>,
+}
+
+/// Applies the acknowledgments of several requests, each for one consumer group, and returns each request's results. If
+/// a request fails, calls `name_request` to add the request's index to the error.
+///
+/// To prevent deadlocks, first locks the consumer groups' cursors in partitions that are consumed in order, and then
+/// the acknowledged messages in partitions that are consumed in parallel. Consumer group cursors and acknowledged
+/// messages are each locked in order of group name, then of numeric partition id.
+pub fn settle_all(
+    tables: &Tables,
+    tenant: u128,
+    requests: &[(&str, &[AckItem])],
+    name_request: impl Fn(usize, Error) -> Error,
+) -> Result<Vec<Vec<Acknowledged>>> {
+    let mut results = Vec::with_capacity(requests.len());
+    let mut by_cursor: BTreeMap<(&str, i64, u128), Vec<LeaseAcks<'_>>> = BTreeMap::new();
+    for (request, &(group, items)) in requests.iter().enumerate() {
+        let mut by_lease: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        let mut of_request = Vec::with_capacity(items.len());
+        for (position, item) in items.iter().enumerate() {
+            let mut result = AckResult::default();
+            match cursor_of(tables, item) {
+                Ok(cursor) => by_lease.entry(cursor).or_default().push(position),
+                Err(error) => result.error = Some(error),
+            }
+            of_request.push(Acknowledged { transaction_id: item.transaction_id.clone().unwrap_or_default(), result });
+        }
+        results.push(of_request);
+        for ((pid, partition_id, lease), positions) in by_lease {
+            let acks = positions.iter().map(|&position| ack_of(&items[position])).collect();
+            by_cursor.entry((group, pid, partition_id)).or_default().push(LeaseAcks {
+                request,
+                lease,
+                acks,
+                positions,
+            });
+        }
+    }
+    let mut cursors = Vec::with_capacity(by_cursor.len());
+    for ((group, _, partition_id), parts) in by_cursor {
+        let reached =
+            acks::reach(tables, tenant, partition_id, group).map_err(|e| name_request(parts[0].request, e))?;
+        cursors.push((reached, parts));
+    }
+    for (reached, mut parts) in cursors {
+        // If a partition is consumed in parallel, all transactions lock the partition's messages sorted by lease id. If
+        // an acknowledgment has no lease id, the messages cannot be locked one lease at a time, so lock all
+        // acknowledged messages in one step.
+        let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
+        if by_lease {
+            parts.sort_by_key(|part| part.lease);
+        }
+        for step in parts.chunk_by(|a, b| !by_lease || a.lease == b.lease) {
+            lock_messages(tables, &reached, step).map_err(|e| name_request(step[0].request, e))?;
+            for (n, LeaseAcks { request, lease, acks, positions }) in step.iter().enumerate() {
+                let settled = match &reached {
+                    // Reread the consumer group's cursor, because earlier acknowledgments may have moved it.
+                    Reached::Held(held) if n > 0 => {
+                        acks::acks(tables, tenant, held.partition.id, &held.group.name, *lease, acks)
+                    }
+                    _ => acks::acks_of_reached(tables, reached.clone(), *lease, acks),
+                };
+                for (&position, result) in positions.iter().zip(settled.map_err(|e| name_request(*request, e))?) {
+                    results[*request][position].result = result;
+                }
+            }
+        }
+    }
+    Ok(results)
+}
+
+/// Locks the acknowledged messages if their partition is consumed in parallel. Takes no locks if all acknowledgments
+/// come from one client request and name one lease, because [`acks::acks_of_reached`] then locks their messages in an
+/// order that avoids deadlocks.
+fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
+    let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
+    let (partition, _, group) = &**found;
+    let lease = first.lease.filter(|_| parts.iter().all(|part| part.lease == first.lease));
+    let acks: Vec<Ack<'_>> = parts.iter().flat_map(|part| &part.acks).copied().collect();
+    acks::parallel::lock_acknowledged(tables, group.gid, partition.pid, lease, &acks)
+}
+
+fn ack_of(item: &AckItem) -> Ack<'_> {
+    Ack {
+        transaction_id: item.transaction_id.as_deref().unwrap_or_default(),
+        status: item.status,
+        error: item.error.as_deref(),
+        reason: item.reason.as_deref(),
+        delay: item.delay,
+    }
+}
+
+/// Returns an acknowledgment's partition (numeric id and UUID) and lease id, or an error text if the acknowledgment is
+/// invalid.
+fn cursor_of(tables: &Tables, item: &AckItem) -> std::result::Result<(i64, u128, Option<u128>), &'static str> {
+    let partition_id = item.partition_id.as_deref().ok_or("partitionId is required")?;
+    let partition_id = parse_uuid(partition_id).ok_or("partitionId is not a UUID")?;
+    let lease = match item.lease_id.as_deref() {
+        None | Some("") => None,
+        Some(lease) => Some(parse_uuid(lease).ok_or(INVALID_LEASE)?),
+    };
+    let partition = partition::by_id(tables, partition_id).ok_or(acks::NO_PARTITION)?;
+    Ok((partition.pid, partition_id, lease))
+}
+
+fn parse_uuid(text: &str) -> Option<u128> {
+    uuid::Uuid::parse_str(text).ok().map(|id| id.as_u128())
+}
+
+/// Applies acknowledgments for one consumer group.
+pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
+    Ok(settle_all(tables, tenant, &[(group, items)], |_, e| e)?.pop().unwrap_or_default())
+}
+
+/// Applies acknowledgments of a request that names no consumer group. Uses the group that holds the first valid lease
+/// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
+pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
+    let group = items.iter().find_map(|item| {
+        let partition_id = parse_uuid(item.partition_id.as_deref()?)?;
+        lease::group_of(tables, partition_id, parse_uuid(item.lease_id.as_deref()?)?)
+    });
+    let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;
+    for (acknowledged, item) in results.iter_mut().zip(items) {
+        if item.lease_id.is_some() {
+            acknowledged.result = lease::blame_lease(acknowledged.result);
+        }
+    }
+    Ok(results)
+}
+
+/// Applies the acknowledgments of several requests, with the same results as if each request were applied after the one
+/// before it. An error names the index of the request that has caused it.
+pub fn settle_requests(tables: &Tables, tenant: u128, requests: &[AckRequest]) -> Result<Vec<Vec<Acknowledged>>> {
+    let name_request = |n: usize, mut e: Error| {
+        e.message = format!("request {n}: {}", e.message);
+        e
+    };
+    let mut checked = Vec::with_capacity(requests.len());
+    for (n, request) in requests.iter().enumerate() {
+        let group = request.consumer_group.as_deref().unwrap_or(QUEUE_MODE);
+        names::check_group(group).map_err(|e| name_request(n, e.into()))?;
+        checked.push((group, request.items.as_slice()));
+    }
+    settle_all(tables, tenant, &checked, name_request)
+}
