@@ -7,10 +7,11 @@ use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Strength, Tid};
 use crate::pg::table::Tables;
+use crate::tables::scan_starts::{BoundedScan, Scanned};
 use crate::tables::{partition, subscription};
-use queen_core::id::lease_id;
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use queen_core::id::{lease_id, unix_micros};
+use queen_core::scan_start::ScanStart;
+use std::cell::Cell;
 
 /// The offsets of consecutive messages that a group has received together, and the state of their delivery. Times are
 /// microseconds since 2000-01-01 UTC.
@@ -171,33 +172,6 @@ fn all(tables: &Tables, index: usize, keys: &[Key<'_>]) -> Vec<Delivery> {
     found
 }
 
-/// Each index scan for messages to redeliver starts at a due time at least this many microseconds before the previous
-/// scan began. If a redelivery is recorded more than `MAX_WRITE_DELAY` after it was due, pops may miss it until one of
-/// them scans the index from the start.
-const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two scans that read all of a group's due redeliveries in a partition, in microseconds. A
-/// backend spaces slow full scans of the table `delivery` further apart, so that they take at most 5% of its time.
-const FULL_SCAN_INTERVAL: i64 = 1_000_000;
-
-/// The lower bound on `due_at` for this backend's next index scan for messages to redeliver. Most scans skip the oldest
-/// index entries of the table `delivery`, because deleted rows pile up there while a snapshot blocks VACUUM.
-#[derive(Clone, Copy, Default)]
-struct ScanStart {
-    from: i64,
-    full_scan_at: i64,
-}
-
-thread_local! {
-    static SCAN_STARTS: RefCell<HashMap<(i64, i64), ScanStart>> = RefCell::default();
-}
-
-/// Makes the next scans of the table `delivery` start at the beginning, because a rollback may have restored deleted
-/// rows.
-pub fn forget_scan_starts() {
-    SCAN_STARTS.with_borrow_mut(HashMap::clear);
-    FIRST_LEASE.set((0, 0));
-}
-
 /// The messages that can be redelivered now in a partition that is consumed in parallel.
 #[derive(Default)]
 pub struct Due {
@@ -210,21 +184,18 @@ pub struct Due {
 /// Returns at most `limit` rows of the table `delivery` whose messages the group may get again from this partition,
 /// with the longest overdue first.
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
-    let started = clock::now();
-    let known = SCAN_STARTS.with_borrow(|starts| starts.get(&(gid, pid)).copied().unwrap_or_default());
-    let from = if started >= known.full_scan_at { i64::MIN } else { known.from };
+    let mut bounded = BoundedScan::begin(Scanned::Deliveries { gid, pid });
     let table = tables.delivery().borrow();
     let keys = [
         eq(1, Value::Int8(gid)),
         eq(2, Value::Int8(pid)),
-        cmp(3, Compare::GreaterOrEqual, Value::Time(from)),
+        cmp(3, Compare::GreaterOrEqual, Value::Time(bounded.from())),
         cmp(3, Compare::LessOrEqual, Value::Time(now)),
     ];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
     let mut due = Due::default();
-    let mut lowest = started - MAX_WRITE_DELAY;
     while let Some(delivery) = read(&mut scan) {
-        lowest = lowest.min(delivery.due_at);
+        bounded.saw(delivery.due_at);
         match scan.in_progress() {
             // Skip messages that this transaction itself has delivered, because their lease is valid until the
             // transaction ends.
@@ -237,17 +208,7 @@ pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
             None => due.deliveries.push(delivery),
         }
     }
-    let ended = clock::now();
-    let full_scan_at = match from {
-        i64::MIN => ended + FULL_SCAN_INTERVAL.max((ended - started) * 20),
-        _ => known.full_scan_at,
-    };
-    SCAN_STARTS.with_borrow_mut(|starts| {
-        if starts.len() > 10_000 {
-            starts.clear();
-        }
-        starts.insert((gid, pid), ScanStart { from: lowest, full_scan_at });
-    });
+    bounded.end();
     due
 }
 
@@ -288,19 +249,25 @@ impl AtWork {
 /// Waiting consumers must poll for messages whose pop was rolled back, because a rollback does not wake them.
 const RECHECK: i64 = 1_000_000;
 
+/// Maximum time from the start of a lease until its row is written, in microseconds.
+const MAX_LEASE_DELAY: i64 = 1_000_000;
+
 thread_local! {
-    /// The lease id at which the next index scan for active leases starts, and the time of the next full scan. Most
-    /// scans skip the oldest lease ids, because rows of ended leases pile up while an old snapshot blocks VACUUM.
-    static FIRST_LEASE: Cell<(u128, i64)> = const { Cell::new((0, 0)) };
+    /// Where the next scan for leases starts. Lease ids begin with the time of their pop.
+    static FIRST_LEASE: Cell<ScanStart> = Cell::default();
+}
+
+pub fn forget_first_lease() {
+    FIRST_LEASE.take();
 }
 
 /// Counts the messages that the consumers of a group are processing, including messages whose pop or acknowledgment is
 /// not committed yet.
 pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
     let now = clock::now();
-    let (known, full_scan_at) = FIRST_LEASE.get();
-    let from = if now >= full_scan_at { 0 } else { known };
-    let mut first = lease_id(clock::to_unix(now - FULL_SCAN_INTERVAL), 0, 0);
+    let start = FIRST_LEASE.get().begin(now);
+    let from = lease_id(clock::to_unix(start.from), 0, 0);
+    let mut first = now - MAX_LEASE_DELAY;
     let mut found = Vec::new();
     let table = tables.delivery().borrow();
     // Scan the table `delivery` twice, because a scan without a snapshot may miss a lease that is being renewed, and a
@@ -310,7 +277,7 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
         while let Some(delivery) = read(&mut scan) {
             let is_open = delivery.is_own || scan.in_progress().is_some();
             if is_open || delivery.due_at > now {
-                first = first.min(delivery.lease.unwrap_or(first));
+                first = first.min(delivery.lease.and_then(unix_micros).map_or(first, clock::from_unix) - 1);
                 if delivery.gid == gid {
                     let end = if is_open { now + RECHECK } else { delivery.due_at };
                     found.push((delivery.pid, delivery.first, delivery.last, end));
@@ -318,9 +285,7 @@ pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
             }
         }
     }
-    let ended = clock::now();
-    let full_scan_at = if from == 0 { ended + FULL_SCAN_INTERVAL.max((ended - now) * 20) } else { full_scan_at };
-    FIRST_LEASE.set((first, full_scan_at));
+    FIRST_LEASE.set(start.end(first, clock::now()));
 
     found.sort_unstable();
     let of_partition = |deliveries: &[(i64, i64, i64, i64)]| {

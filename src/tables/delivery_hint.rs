@@ -1,67 +1,15 @@
 //! Stores delivery hints, the rows of the table `ready`, which tell pops in which partitions a consumer group may find
 //! messages, and from which time on. Only `broker/consume/delivery_hints.rs` writes to the table `ready`.
-//!
-//! While an old snapshot blocks VACUUM, deleted rows pile up in the table `ready` and slow down index scans. To skip
-//! deleted rows, each backend remembers the timestamp of a group's oldest remaining row, and starts its next index scan
-//! there. Skipping the index entries with the oldest timestamps misses no new rows, because new rows are not dated in
-//! the past. From time to time, a backend scans all of a group's delivery hints, because it could otherwise miss a
-//! partition with messages after the system clock was set back.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::{clock, spi};
+use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-
-/// Maximum time, in microseconds, by which the column `due_at` of a new delivery hint may lie in the past when other
-/// sessions can first see the row.
-const MAX_WRITE_DELAY: i64 = 100_000;
-/// Minimum time between two full index scans for the partitions that have messages for a group, in microseconds. If
-/// scanning the index from its start is slow, a backend does so less often, to spend at most 5% of its time on it.
-const FULL_SCAN_INTERVAL: i64 = 1_000_000;
-
-#[derive(Clone, Copy, Default)]
-struct ScanStart {
-    /// None of the group's rows in the table `ready` has an earlier timestamp than this, so the next index scan can
-    /// start here.
-    from: i64,
-    full_scan_at: i64,
-}
-
-struct HintScan {
-    gid: i64,
-    started: i64,
-    /// This index scan skips the rows whose column `due_at` is before this time.
-    from: i64,
-    start: ScanStart,
-}
-
-impl HintScan {
-    fn begin(gid: i64) -> HintScan {
-        let started = clock::now();
-        let start = SCAN_STARTS.with_borrow(|b| b.get(&gid).copied().unwrap_or_default());
-        let from = if started >= start.full_scan_at { i64::MIN } else { start.from };
-        HintScan { gid, started, from, start }
-    }
-
-    /// Remembers that the group's next index scan can skip the rows whose column `due_at` is before the time `lowest`.
-    fn end(self, lowest: i64) {
-        let ended = clock::now();
-        let full_scan_at = match self.from {
-            i64::MIN => ended + FULL_SCAN_INTERVAL.max((ended - self.started) * 20),
-            _ => self.start.full_scan_at,
-        };
-        SCAN_STARTS.with_borrow_mut(|b| {
-            if b.len() > 10_000 {
-                b.clear();
-            }
-            b.insert(self.gid, ScanStart { from: lowest, full_scan_at });
-        });
-    }
-}
 
 /// An index scan of the table `ready` that takes more microseconds than this counts as slow (see [`earliest_of_all`]).
 const SLOW_SCAN: i64 = 500;
@@ -72,19 +20,12 @@ const LOOKUP_TIME: i64 = 5;
 const SHORT_RANGE: i64 = 1_000_000;
 
 thread_local! {
-    static SCAN_STARTS: RefCell<HashMap<i64, ScanStart>> = RefCell::default();
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
     /// messages that are due within a second.
     static SHORT_RANGE_UNTIL: RefCell<HashMap<i64, i64>> = RefCell::default();
     /// The time at which [`next_group`] may scan the index for groups with messages again after slow scans, and whether
     /// its last scan was slow.
     static NEXT_GROUP: Cell<(i64, bool)> = const { Cell::new((i64::MIN, false)) };
-}
-
-/// Makes this backend scan each group's delivery hints from the start of the index, because a rollback may have
-/// restored deleted hints.
-pub fn forget_scan_starts() {
-    SCAN_STARTS.with_borrow_mut(HashMap::clear);
 }
 
 /// A row that tells a consumer group that the partition `pid` may have messages for it from the time `due_at` on.
@@ -213,11 +154,8 @@ pub fn each_due<E>(
     mut visit: impl FnMut(&DueHint) -> Result<bool, E>,
 ) -> Result<(), E> {
     let mut limit = 8;
-    let scan = HintScan::begin(gid);
-    let mut from = (scan.from, i64::MIN);
-    // No existing or future row of the group in the table `ready` has a `due_at` before `lowest`, so the next index
-    // scan can start there.
-    let mut lowest = scan.started - MAX_WRITE_DELAY;
+    let mut scan = BoundedScan::begin(Scanned::Hints { gid });
+    let mut from = (scan.from(), i64::MIN);
     let mut enough = false;
     let mut is_oldest = true;
     while !enough {
@@ -242,7 +180,7 @@ pub fn each_due<E>(
         }
         let Some((last, _)) = page.last() else { break };
         from = (last.due_at, last.pid);
-        lowest = lowest.min(page[0].0.due_at);
+        scan.saw(page[0].0.due_at);
         let short = page.len() < limit;
         limit = 64;
         let read = page.len();
@@ -258,7 +196,7 @@ pub fn each_due<E>(
             break;
         }
     }
-    scan.end(lowest);
+    scan.end();
     Ok(())
 }
 
@@ -337,19 +275,18 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
 /// The argument `upto` limits the index scan, so that it reads fewer deleted rows, which pile up while VACUUM is
 /// blocked.
 pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
-    let hint_scan = HintScan::begin(gid);
-    let mut lowest = hint_scan.started - MAX_WRITE_DELAY;
+    let mut hint_scan = BoundedScan::begin(Scanned::Hints { gid });
     let mut found = None;
     {
         let table = tables.ready().borrow();
         let keys = [
             eq(1, Value::Int8(gid)),
-            cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from)),
+            cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
             cmp(2, Compare::LessOrEqual, Value::Time(upto)),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
-            lowest = lowest.min(due_at);
+            hint_scan.saw(due_at);
             // Ignore rows that another transaction has not committed yet, because that transaction wakes the waiting
             // consumers when it commits.
             if !matches!(scan.in_progress(), Some(InProgress::Insert(_))) {
@@ -358,6 +295,6 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
             }
         }
     }
-    hint_scan.end(lowest);
+    hint_scan.end();
     found
 }

@@ -20,6 +20,7 @@ pub mod queue;
 pub mod replay_item;
 pub mod replay_plan;
 pub mod restored_table;
+mod scan_starts;
 pub mod segment;
 pub mod subscription;
 pub mod timer;
@@ -31,8 +32,8 @@ pub mod version_history;
 pub fn rolled_back() {
     compatible_release::clear_cache();
     partition_cache::clear();
-    delivery::forget_scan_starts();
-    delivery_hint::forget_scan_starts();
+    delivery::forget_first_lease();
+    scan_starts::forget();
     cursor::forget_places();
     parallel_cursor::forget_places();
     segment::forget_places();

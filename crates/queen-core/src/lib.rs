@@ -28,6 +28,7 @@ pub mod redact;
 pub mod replay_headers;
 pub mod replay_plan;
 pub mod retry;
+pub mod scan_start;
 pub mod seen_transactions;
 pub mod segment;
 pub mod version;

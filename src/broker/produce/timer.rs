@@ -23,6 +23,7 @@ use crate::tables::queue;
 use crate::tables::timer::{self, NewTimer, Timer};
 use queen_core::options::Interface;
 use queen_core::payload::TimerOperation;
+use queen_core::scan_start::ScanStart;
 use queen_core::{id, names};
 use std::cell::Cell;
 use std::time::Duration;
@@ -44,18 +45,12 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// retried after 5 seconds.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
-/// Minimum time between two searches for due timers that start at the beginning of the index, in microseconds. Slow
-/// full searches for due timers run less often, so that they use at most 5% of a session's time.
-const FULL_SEARCH_INTERVAL: i64 = 1_000_000;
+/// Each search reads the timers of this many past microseconds again, because their transactions may have been open.
+const SEARCH_OVERLAP: i64 = 1_000_000;
 
 thread_local! {
-    /// Two times: the lower bound on `due_at` for this session's next index scan for timers, and when the session next
-    /// scans without that bound.
-    ///
-    /// Most searches for due timers skip the beginning of the index, where deleted rows pile up while an old snapshot
-    /// blocks VACUUM. The index of timers must sometimes be scanned from the beginning, because a slow transaction can
-    /// commit a timer whose due time is long past.
-    static SEARCH_FROM: Cell<(i64, i64)> = const { Cell::new((0, 0)) };
+    /// Where the next search for due timers starts. Only a full one finds a timer that was committed long overdue.
+    static SEARCH_START: Cell<ScanStart> = Cell::default();
 }
 
 /// A scheduled message.
@@ -215,19 +210,11 @@ pub fn fire(tenant: Option<u128>) -> Duration {
         return BUSY_INTERVAL;
     }
     let now = clock::now();
-    let (mut from, mut full_search_at) = SEARCH_FROM.get();
-    // If the system clock was set back, scan the index of timers from the beginning, because the scan would otherwise
-    // start at a due time that is now in the future.
-    let is_full_search = now < from || now >= full_search_at;
-    if is_full_search {
-        from = i64::MIN;
-    }
+    let search = SEARCH_START.get().begin(now);
+    let from = search.from;
     let demand = timer::demand(tenant, from, now);
-    if is_full_search {
-        full_search_at = now + FULL_SEARCH_INTERVAL.max((clock::now() - now) * 20);
-    }
-    let earliest = demand.iter().filter_map(|tenant| tenant.due).min();
-    SEARCH_FROM.set((earliest.unwrap_or(now).min(now - FULL_SEARCH_INTERVAL), full_search_at));
+    let earliest = demand.iter().filter_map(|tenant| tenant.due).fold(now - SEARCH_OVERLAP, i64::min);
+    SEARCH_START.set(search.end(earliest, clock::now()));
 
     let due = demand.iter().filter(|tenant| tenant.due.is_some()).map(|tenant| tenant.tenant);
     let due: Vec<u128> = due.take(MAX_BATCH).collect();
@@ -243,8 +230,8 @@ pub fn fire(tenant: Option<u128>) -> Duration {
         }
     }
     let mut next = demand.iter().filter_map(|tenant| tenant.next).min().unwrap_or(i64::MAX);
-    if !is_full_search {
-        next = next.min(full_search_at);
+    if !search.is_full() {
+        next = next.min(search.full_scan_at);
     }
     let longest = if due.is_empty() { MAX_INTERVAL } else { RETRY_INTERVAL };
     Duration::from_micros((next - now) as u64).min(longest)

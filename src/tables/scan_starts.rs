@@ -1,0 +1,61 @@
+//! A backend's [`ScanStart`] for each range of an index that it scans again and again.
+
+use crate::pg::clock;
+use queen_core::scan_start::ScanStart;
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+/// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
+/// see it. Only a full scan is sure to find an older one.
+pub const MAX_WRITE_DELAY: i64 = 100_000;
+/// Number of ranges at which a backend forgets all of them.
+pub const MAX_REMEMBERED: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Scanned {
+    Hints { gid: i64 },
+    Deliveries { gid: i64, pid: i64 },
+}
+
+thread_local! {
+    static STARTS: RefCell<HashMap<Scanned, ScanStart>> = RefCell::default();
+}
+
+/// Makes the next scans full ones, because a rollback may have restored deleted rows.
+pub fn forget() {
+    STARTS.with_borrow_mut(HashMap::clear);
+}
+
+/// A running scan in the order of `due_at`.
+pub struct BoundedScan {
+    range: Scanned,
+    start: ScanStart,
+    lowest: i64,
+}
+
+impl BoundedScan {
+    pub fn begin(range: Scanned) -> BoundedScan {
+        let now = clock::now();
+        let start = STARTS.with_borrow(|starts| starts.get(&range).copied().unwrap_or_default());
+        BoundedScan { range, start: start.begin(now), lowest: now - MAX_WRITE_DELAY }
+    }
+
+    /// Returns the lowest `due_at` that the scan must read.
+    pub fn from(&self) -> i64 {
+        self.start.from
+    }
+
+    /// Notes a row, committed or not, that the next scan must read again.
+    pub fn saw(&mut self, due_at: i64) {
+        self.lowest = self.lowest.min(due_at);
+    }
+
+    pub fn end(self) {
+        STARTS.with_borrow_mut(|starts| {
+            if starts.len() > MAX_REMEMBERED {
+                starts.clear();
+            }
+            starts.insert(self.range, self.start.end(self.lowest, clock::now()));
+        });
+    }
+}
