@@ -12,8 +12,8 @@
 //! the launcher starts another one.
 #![allow(unsafe_code)]
 
-use crate::broker::consume::choose_partitions;
 use crate::broker::dead_letters::plan;
+use crate::broker::groups::subscribe;
 use crate::broker::produce::timer;
 use crate::broker::queues::maintenance;
 use crate::pg::lock_timeout::with_lock_timeout;
@@ -164,7 +164,7 @@ pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
     worker::connect(Oid::from(argument.value() as u32));
     BackgroundWorker::transaction(|| {
         if worker::has_extension() {
-            with_lock_timeout(SUBSCRIBER_LOCK_TIMEOUT, || choose_partitions::subscribe(worker::text()));
+            with_lock_timeout(SUBSCRIBER_LOCK_TIMEOUT, || subscribe::in_worker(worker::text()));
         }
     });
 }

@@ -17,7 +17,8 @@
 --         'running'    A consumer is processing the message.
 --         'done'       The group has completed the message, or it is a dead letter.
 --         'unknown'    The queue has no such message, for example because retention has deleted it.
--- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it).
+-- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
+--         or consumer_group is NULL, and only named groups read the queue).
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
 -- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging the message.
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)

@@ -162,6 +162,7 @@ pub fn lock_all_groups(qid: i64) {
     lock(Creation::Groups(qid), IfLocked::Wait);
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NewSubscription {
     /// Whether the group's consumers can pop from the whole queue, without naming a partition.
     pub registered: bool,

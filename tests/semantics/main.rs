@@ -10,6 +10,7 @@ mod ack_functions;
 mod arguments;
 mod browse;
 mod cancel;
+mod cancel_default_group;
 mod cancelled_statements;
 mod clock;
 mod compatibility;

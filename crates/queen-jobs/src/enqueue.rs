@@ -185,7 +185,7 @@ pub enum Cancelled {
 ///
 /// Workers with a consumer group of their own ([`Worker::group`](crate::Worker::group)) still run the job, unless it is
 /// scheduled ([`Options::after`], [`Options::at`]) and its time has not come. To cancel the job for such a group, call the
-/// SQL function `queen.cancel` with the name of the group.
+/// SQL function `queen.cancel` with the name of the group. If only such groups read the queue, this call fails.
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};

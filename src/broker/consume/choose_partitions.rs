@@ -3,17 +3,16 @@
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, claim};
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::subscribe;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, lock, unlock};
+use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
-use crate::pg::worker::Worker;
-use crate::pg::{clock, database, transaction};
-use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery;
 use crate::tables::delivery_hint::{self, DueHint, Hint};
-use crate::tables::parallel_cursor::{self, is_parallel};
+use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
@@ -23,8 +22,6 @@ use std::collections::HashMap;
 
 /// Number of partitions per query when a pop checks all partitions of a queue.
 const SWEEP_PAGE: usize = 256;
-/// Maximum number of partitions that a pop reads to report how many messages a new group skips.
-const MAX_COUNTED_PARTITIONS: usize = 1000;
 
 /// The outcome of a pop's attempt to read a partition.
 enum Handled {
@@ -35,20 +32,6 @@ enum Handled {
     /// The pop has delivered messages, and other consumers of the group may still pop from the partition. The pop keeps
     /// the partition's other delivery hints, because later pops may need them to find further messages.
     Delivered,
-}
-
-/// Subscribes a consumer group to a queue, beginning with the oldest message. The argument `group` is the queue's
-/// numeric id, a space, and the group's name. Does nothing if the queue does not exist, or if another transaction is
-/// subscribing the group.
-pub fn subscribe(group: &str) {
-    let tables = Tables::default();
-    let Some((qid, name)) = group.split_once(' ') else { return };
-    let request = ClaimRequest::new(0, None, false, None);
-    if let Ok(Some(queue)) = qid.parse().map_or(Ok(None), |qid| queue::by_qid(&tables, qid))
-        && let Ok(search) = Search::new(&tables, name, request, Start::All, 0, None)
-    {
-        search.registered(&queue);
-    }
 }
 
 /// Logs a warning and lets the pop continue with other partitions if `e` reports damaged messages or an unsupported
@@ -192,38 +175,20 @@ impl Search<'_> {
     /// the queue or the partition. Returns no messages while another transaction is creating the group.
     pub fn named(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
         let Some(queue) = queue::find(self.tables, tenant, queue_name)? else { return Ok(()) };
-        let known = subscription::find(self.tables, queue.qid, self.group);
+        let new = self.new_group();
+        let by_name = NewSubscription { registered: new.conflation, ..new };
         let Some(partition) = partition::find(self.tables, queue.qid, partition_name) else {
-            return match known {
-                Some(group) => self.check_conflation(&group),
-                None => {
-                    self.subscribe_before_creation(&queue);
-                    Ok(())
-                }
-            };
+            if let Some(group) = subscription::find(self.tables, queue.qid, self.group) {
+                return self.check_conflation(&group);
+            }
+            // A group that skips older messages would miss the partition's first ones if it were created only then.
+            if new.start == Start::New && !new.conflation {
+                subscribe::for_pop(self.tables, &queue, self.group, by_name, None);
+            }
+            return Ok(());
         };
-        let group = match known {
-            None | Some(Subscription { registered: false, .. }) if self.asks_to_conflate() => {
-                let Some(group) = self.registered(&queue) else { return Ok(()) };
-                group
-            }
-            Some(group) => group,
-            None => {
-                if !subscription::try_lock_group(queue.qid, self.group) {
-                    return Ok(());
-                }
-                match subscription::find(self.tables, queue.qid, self.group) {
-                    Some(group) => group,
-                    None => {
-                        transaction::wake_consumers(queue.qid);
-                        let ahead = self.skipped(&queue, std::slice::from_ref(&partition));
-                        let unregistered = NewSubscription { registered: false, start: self.start, conflation: false };
-                        let group = subscription::create(self.tables, queue.qid, self.group, unregistered);
-                        self.begin_after(&group, &ahead);
-                        group
-                    }
-                }
-            }
+        let Some(group) = subscribe::for_pop(self.tables, &queue, self.group, by_name, Some(&partition)) else {
+            return Ok(());
         };
         self.check_conflation(&group)?;
         if group.paused {
@@ -240,18 +205,13 @@ impl Search<'_> {
         })
     }
 
-    /// Creates the consumer group for a pop that names a partition that does not exist yet. If the consumer group were
-    /// created only once the partition exists, the group would miss the partition's first messages.
-    fn subscribe_before_creation(&self, queue: &Queue) {
-        // The time at which a group is created matters only if the group skips all older messages.
-        if self.start != Start::New || self.asks_to_conflate() || !subscription::try_lock_group(queue.qid, self.group) {
-            return;
-        }
-        if subscription::find(self.tables, queue.qid, self.group).is_none() {
-            transaction::wake_consumers(queue.qid);
-            let unregistered = NewSubscription { registered: false, start: self.start, conflation: false };
-            subscription::create(self.tables, queue.qid, self.group, unregistered);
-        }
+    fn new_group(&self) -> NewSubscription {
+        NewSubscription { registered: true, start: self.start, conflation: self.asks_to_conflate() }
+    }
+
+    /// Returns the group of a pop that names no partition, or `None` while another transaction is creating it.
+    pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
+        subscribe::for_pop(self.tables, queue, self.group, self.new_group(), None)
     }
 
     /// Pops from whichever partitions of a queue have messages for the consumer group. Creates the queue and the group
@@ -473,119 +433,6 @@ impl Search<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Returns the consumer group of this pop. If necessary, creates the group, and registers it for pops from any
-    /// partition of the queue. Returns `None` if the group must be created or changed, but another transaction has
-    /// locked it.
-    pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
-        let tables = self.tables;
-        if let Some(group) = subscription::find(tables, queue.qid, self.group)
-            && group.registered
-        {
-            return Some(group);
-        }
-        if let Some(group) = self.subscribe_in_worker(queue) {
-            return Some(group);
-        }
-        if !subscription::try_lock_group(queue.qid, self.group) {
-            return None;
-        }
-        let known = subscription::find(tables, queue.qid, self.group);
-        if known.as_ref().is_none_or(|group| !group.registered) {
-            // Wake the waiting pops of this group at commit, because they find no messages while this transaction
-            // creates the group.
-            transaction::wake_consumers(queue.qid);
-        }
-        Some(match known {
-            Some(group) if group.registered => group,
-            Some(mut group) => {
-                // A group that has popped messages in parallel cannot begin to skip older ones.
-                let conflation = self.asks_to_conflate() && parallel_cursor::of_group(tables, group.gid).is_empty();
-                subscription::register(tables, &mut group, conflation);
-                delivery_hints::sweep_for_new_group(tables, group.gid);
-                group
-            }
-            None => {
-                let ahead = self.skipped(queue, &partition::after(tables, queue.qid, 0, MAX_COUNTED_PARTITIONS));
-                let new = NewSubscription { registered: true, start: self.start, conflation: self.asks_to_conflate() };
-                let group = subscription::create(tables, queue.qid, self.group, new);
-                if self.start == Start::New {
-                    self.begin_after(&group, &ahead);
-                } else {
-                    delivery_hints::sweep_for_new_group(tables, group.gid);
-                }
-                group
-            }
-        })
-    }
-
-    /// Starts a background worker that subscribes the group to the queue, and returns the group. If the client's
-    /// transaction created the group, the group's other consumers would get no messages until the client commits.
-    ///
-    /// Returns `None` if this transaction must subscribe the group to the queue itself, for example because no
-    /// background worker is available. Outside a `BEGIN` block, starts no worker and returns `None`, because the pop
-    /// then usually commits soon, and so hardly delays other consumers.
-    fn subscribe_in_worker(&self, queue: &Queue) -> Option<Subscription> {
-        if !transaction::is_block() || self.has_created_queue || self.start != Start::All || self.asks_to_conflate() {
-            return None;
-        }
-        Worker::start("queen_subscriber", database::current(), &format!("{} {}", queue.qid, self.group))?.wait();
-        subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered)
-    }
-
-    /// Sends a NOTICE that says how many existing messages a new group skips because of `Start::New`. Returns the id
-    /// and last offset of each partition whose last message is dated in the future. After the system clock was set
-    /// back, existing messages can be dated in the future, so a new group must skip them by offset, not by time.
-    fn skipped(&self, queue: &Queue, partitions: &[Partition]) -> Vec<(i64, i64)> {
-        let (mut skipped, mut ahead) = (0, Vec::new());
-        if self.start != Start::New {
-            return ahead;
-        }
-        let count = |partition: &Partition, ahead: &mut Vec<(i64, i64)>| {
-            let tail = segment::tail(self.tables, partition.pid, Visibility::CommittedNow);
-            if tail.written_at.is_some_and(|at| at > clock::now()) {
-                ahead.push((partition.pid, tail.offset));
-            }
-            tail.offset - segment::trimmed(self.tables, partition.pid)
-        };
-        for partition in partitions {
-            skipped += count(partition, &mut ahead);
-        }
-        let mut page = partitions.to_vec();
-        // If a message is dated in the future, the system clock was set back, so search all partitions for more such
-        // messages.
-        while let Some(last) = page.last().filter(|_| page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty()) {
-            page = partition::after(self.tables, queue.qid, last.pid, MAX_COUNTED_PARTITIONS);
-            for partition in &page {
-                skipped += count(partition, &mut ahead);
-            }
-        }
-        if skipped > 0 {
-            pgrx::notice!(
-                "consumer group \"{}\" starts after {}{skipped} messages that queue \"{}\" already holds; to begin with them, \
-                 subscribe with subscription_mode => 'all', or now: SELECT queen.seek('{}', '{}', to_timestamp => '-infinity')",
-                queen_core::names::cut(self.group, 64),
-                if page.len() == MAX_COUNTED_PARTITIONS { "at least " } else { "" },
-                queen_core::names::cut(&queue.name, 64),
-                queue.name.replace('\'', "''"),
-                self.group.replace('\'', "''"),
-            );
-        }
-        ahead
-    }
-
-    /// Makes a new group skip messages: in each partition, the group starts after the given offset.
-    fn begin_after(&self, group: &Subscription, ends: &[(i64, i64)]) {
-        for &(pid, end) in ends {
-            if matches!(cursor::lock_newest(self.tables, group.gid, pid, IfLocked::Skip), LockedCursor::Missing) {
-                let cursor = Cursor::initial(group.gid, pid, end);
-                cursor::replace(self.tables, &cursor);
-                if group.registered {
-                    delivery_hints::add_for_rest(self.tables, &cursor);
-                }
-            }
-        }
     }
 }
 

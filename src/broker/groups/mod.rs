@@ -3,3 +3,4 @@
 pub mod drop;
 pub mod pause;
 pub mod seek;
+pub mod subscribe;

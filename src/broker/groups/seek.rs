@@ -1,6 +1,7 @@
 //! Moves consumer groups to another position in a queue.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::subscribe;
 use crate::broker::inspect::depth::each_partition;
 use crate::broker::position::progress::start_of;
 use crate::broker::position::progress::{ReceivedMessages, StoredRange};
@@ -32,18 +33,13 @@ pub enum Target {
 ///
 /// Returns the number of partitions in which the group was moved.
 pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Partition>, target: Target) -> i64 {
-    let group = subscription::find(tables, queue.qid, group_name).unwrap_or_else(|| {
-        subscription::lock_group(queue.qid, group_name);
-        let start = match target {
-            Target::End => Start::New,
-            Target::Time(i64::MIN) => Start::All,
-            Target::Time(time) => Start::At(time),
-        };
-        subscription::find(tables, queue.qid, group_name).unwrap_or_else(|| {
-            let new = NewSubscription { registered: only.is_none(), start, conflation: false };
-            subscription::create(tables, queue.qid, group_name, new)
-        })
-    });
+    let start = match target {
+        Target::End => Start::New,
+        Target::Time(i64::MIN) => Start::All,
+        Target::Time(time) => Start::At(time),
+    };
+    let new = NewSubscription { registered: only.is_none(), start, conflation: false };
+    let group = subscribe::for_seek(tables, queue, group_name, new);
     let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
     move_cursors(tables, &group, &pids, target);
     let moved = pids.len() as i64;

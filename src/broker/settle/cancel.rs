@@ -1,7 +1,7 @@
 //! Cancels single messages for a consumer group.
 
 use crate::broker::consume::claim::settle_unreceived;
-use crate::broker::consume::delivery_hints;
+use crate::broker::groups::subscribe;
 use crate::broker::inspect::find_message;
 use crate::broker::position::progress::{ReceivedMessages, start_of};
 use crate::broker::settle::acks;
@@ -11,7 +11,7 @@ use crate::pg::{clock, transaction};
 use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
+use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
@@ -49,7 +49,8 @@ impl CancelResult {
 /// in its queue, deletes it.
 ///
 /// # Errors
-/// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order.
+/// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order, or if
+/// `group` is the default group and only named groups read the queue.
 pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     let mut result = CancelResult::Unknown;
     if timer::delete_message(tenant, queue, message_id, 0) {
@@ -57,7 +58,7 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
     } else if let Some(queue) = queue::find(tables, tenant, queue)?
         && let Some((partition, offset)) = find(tables, &queue, message_id)?
     {
-        if let Some(group) = find_group(tables, &queue, group) {
+        if let Some(group) = subscribe::for_cancel(tables, &queue, group)? {
             result = settle(tables, &queue, &partition, &group, offset)?;
         }
     } else if timer::delete_message(tenant, queue, message_id, MAX_POSTPONED) {
@@ -69,25 +70,6 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
         dlq_event::note("message_cancelled", None, Some(queue), &detail);
     }
     Ok(result)
-}
-
-/// Returns the consumer group. Creates the default group `__QUEUE_MODE__` if necessary, so that a message can be
-/// cancelled before the first consumer starts.
-fn find_group(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
-    let find = || subscription::find(tables, queue.qid, name);
-    find().or_else(|| {
-        if name != QUEUE_MODE {
-            return None;
-        }
-        subscription::lock_group(queue.qid, name);
-        find().or_else(|| {
-            let new = NewSubscription { registered: true, start: Start::All, conflation: false };
-            let group = subscription::create(tables, queue.qid, name, new);
-            delivery_hints::sweep_for_new_group(tables, group.gid);
-            transaction::wake_consumers(queue.qid);
-            Some(group)
-        })
-    })
 }
 
 fn find(tables: &Tables, queue: &Queue, message_id: u128) -> Result<Option<(Partition, i64)>> {

@@ -1,0 +1,188 @@
+//! The only module that creates consumer groups.
+
+use crate::broker::consume::delivery_hints;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::index_scan::Visibility;
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::pg::worker::Worker;
+use crate::pg::{clock, database, transaction};
+use crate::tables::cursor::{self, Cursor, LockedCursor};
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
+use crate::tables::{parallel_cursor, segment};
+use queen_core::names;
+
+/// Maximum number of partitions that a pop reads to report how many messages a new group skips.
+const MAX_COUNTED_PARTITIONS: usize = 1000;
+/// Maximum number of groups that an error names.
+const MAX_NAMED_GROUPS: usize = 5;
+
+/// A group that reads all messages of all partitions.
+const FROM_OLDEST: NewSubscription = NewSubscription { registered: true, start: Start::All, conflation: false };
+
+/// Returns the group of a pop, after creating or registering it as `new` asks. `named` is the partition that the pop
+/// names, if it exists. Never waits: returns `None` if the group must change, but another transaction has locked it.
+pub fn for_pop(
+    tables: &Tables,
+    queue: &Queue,
+    name: &str,
+    new: NewSubscription,
+    named: Option<&Partition>,
+) -> Option<Subscription> {
+    let fits = |group: &Subscription| group.registered || !new.registered;
+    let find = || subscription::find(tables, queue.qid, name);
+    if let Some(group) = find().filter(fits) {
+        return Some(group);
+    }
+    if new == FROM_OLDEST
+        && run_worker(queue, name)
+        && let Some(group) = find().filter(fits)
+    {
+        return Some(group);
+    }
+    if !subscription::try_lock_group(queue.qid, name) {
+        return None;
+    }
+    Some(match find() {
+        Some(group) if fits(&group) => group,
+        Some(mut group) => {
+            // A group that has popped messages in parallel cannot begin to skip older ones.
+            let conflation = new.conflation && parallel_cursor::of_group(tables, group.gid).is_empty();
+            subscription::register(tables, &mut group, conflation);
+            delivery_hints::sweep_for_new_group(tables, group.gid);
+            transaction::wake_consumers(queue.qid);
+            group
+        }
+        None if new.start == Start::New => create_at_end(tables, queue, name, new, named),
+        None => create_with_sweep(tables, queue, name, new),
+    })
+}
+
+/// Returns the group that a seek moves. The caller sets the cursors of a new group, and writes its delivery hints.
+pub fn for_seek(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
+    find_or_lock(tables, queue, name).unwrap_or_else(|| create(tables, queue, name, new))
+}
+
+/// Returns the group for which a message is cancelled. Creates the default group in a queue without groups, so that a
+/// message can be cancelled before the first consumer starts.
+///
+/// # Errors
+/// Returns `InvalidArgument` for the default group if only named groups read the queue. Nobody would read the new
+/// group, and retention and unique keys would wait for it for ever.
+pub fn for_cancel(tables: &Tables, queue: &Queue, name: &str) -> Result<Option<Subscription>> {
+    if name != QUEUE_MODE {
+        return Ok(subscription::find(tables, queue.qid, name));
+    }
+    if let Some(group) = find_or_lock(tables, queue, name) {
+        return Ok(Some(group));
+    }
+    let groups = subscription::of_queue(tables, queue.qid);
+    if groups.is_empty() {
+        return Ok(Some(create_with_sweep(tables, queue, name, FROM_OLDEST)));
+    }
+    let quoted = |group: &Subscription| format!("\"{}\"", names::cut(&group.name, 64));
+    let listed = groups.iter().take(MAX_NAMED_GROUPS).map(quoted).collect::<Vec<_>>().join(", ");
+    let more = if groups.len() > MAX_NAMED_GROUPS { " and others" } else { "" };
+    let message = format!("only named consumer groups read queue \"{}\": {listed}{more}", names::cut(&queue.name, 64));
+    Err(error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group."))
+}
+
+/// Returns the group, or locks its name if it does not exist.
+fn find_or_lock(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
+    subscription::find(tables, queue.qid, name).or_else(|| {
+        subscription::lock_group(queue.qid, name);
+        subscription::find(tables, queue.qid, name)
+    })
+}
+
+/// Lets a background worker subscribe the group, because the group's other consumers would get no messages until the
+/// client's transaction commits. The worker does nothing if the queue is uncommitted. Returns `false` if no worker is
+/// available, or outside a `BEGIN` block, where the commit usually follows soon.
+fn run_worker(queue: &Queue, name: &str) -> bool {
+    transaction::is_block()
+        && Worker::start("queen_subscriber", database::current(), &format!("{} {name}", queue.qid))
+            .map(|worker| worker.wait())
+            .is_some()
+}
+
+/// The work of that background worker. `group` is the queue's id, a space, and the group's name.
+pub fn in_worker(group: &str) {
+    let tables = Tables::default();
+    let Some((qid, name)) = group.split_once(' ') else { return };
+    if let Ok(Some(queue)) = qid.parse().map_or(Ok(None), |qid| queue::by_qid(&tables, qid)) {
+        for_pop(&tables, &queue, name, FROM_OLDEST, None);
+    }
+}
+
+/// Creates a group whose name the caller has locked.
+fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
+    // The group's other pops find no messages until this transaction commits.
+    transaction::wake_consumers(queue.qid);
+    subscription::create(tables, queue.qid, name, new)
+}
+
+/// Creates a group for which stored messages may be waiting.
+fn create_with_sweep(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
+    let group = create(tables, queue, name, new);
+    if group.registered {
+        delivery_hints::sweep_for_new_group(tables, group.gid);
+    }
+    group
+}
+
+/// Creates a group that skips the stored messages, and reports how many these are. After the clock was set back, some
+/// are dated in the future, so the group must skip them by offset.
+fn create_at_end(
+    tables: &Tables,
+    queue: &Queue,
+    name: &str,
+    new: NewSubscription,
+    named: Option<&Partition>,
+) -> Subscription {
+    let (mut skipped, mut ahead) = (0, Vec::new());
+    let page_after = |pid: i64| partition::after(tables, queue.qid, pid, MAX_COUNTED_PARTITIONS);
+    let mut page = if new.registered { page_after(0) } else { named.into_iter().cloned().collect() };
+    loop {
+        for Partition { pid, .. } in &page {
+            let tail = segment::tail(tables, *pid, Visibility::CommittedNow);
+            if tail.written_at.is_some_and(|at| at > clock::now()) {
+                ahead.push((*pid, tail.offset));
+            }
+            skipped += tail.offset - segment::trimmed(tables, *pid);
+        }
+        // If one message is dated in the future, any partition may have more.
+        match page.last() {
+            Some(last) if page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty() => page = page_after(last.pid),
+            _ => break,
+        }
+    }
+    if skipped > 0 {
+        pgrx::notice!(
+            "consumer group \"{}\" starts after {}{skipped} messages that queue \"{}\" already holds; to begin with them, \
+             subscribe with subscription_mode => 'all', or now: SELECT queen.seek('{}', '{}', to_timestamp => '-infinity')",
+            names::cut(name, 64),
+            if page.len() == MAX_COUNTED_PARTITIONS { "at least " } else { "" },
+            names::cut(&queue.name, 64),
+            queue.name.replace('\'', "''"),
+            name.replace('\'', "''"),
+        );
+    }
+    let group = create(tables, queue, name, new);
+    for (pid, end) in ahead {
+        begin_after(tables, &group, pid, end);
+    }
+    group
+}
+
+/// Makes a new group start after the offset `end` in a partition.
+fn begin_after(tables: &Tables, group: &Subscription, pid: i64, end: i64) {
+    if matches!(cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip), LockedCursor::Missing) {
+        let cursor = Cursor::initial(group.gid, pid, end);
+        cursor::replace(tables, &cursor);
+        if group.registered {
+            delivery_hints::add_for_rest(tables, &cursor);
+        }
+    }
+}
