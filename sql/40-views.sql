@@ -23,70 +23,100 @@ SELECT p.qid,
                       WHERE pid = p.pid ORDER BY upto DESC LIMIT 1) t ON true;
 COMMENT ON VIEW queen.partition_extent IS 'Part of the other views: first and last offset of each partition.';
 
--- Internal: the position of each consumer group in each partition that the group reads. A partition that no group reads
--- has one row without a group. No role may select from this view.
+-- Internal: the stored position of each consumer group in each partition that the group reads. A partition that no group
+-- reads has one row without a group. A registered group reads every partition of its queue. All other groups have named
+-- a partition in every pop, and read only these partitions. No role may select from this view.
+--
+-- Only this view chooses between the two cursors: the parallel one counts wherever both exist. The messages up to
+-- `passed` are settled, except those in `unconfirmed` and in the table delivery. `passed` is NULL without a cursor.
+CREATE VIEW queen.stored_position AS
+SELECT e.qid, e.pid, e.partition_id, e.created_at, e.last_write_at, e.log_start, e.last_offset, g.*
+  FROM queen.partition_extent e
+  LEFT JOIN LATERAL (
+       SELECT r.gid, r.name AS consumer_group, r.start_at, c.*
+         FROM queen.subscription r
+         -- Branches with a LIMIT run one after the other, so the second one runs only if the first has no row.
+         LEFT JOIN LATERAL (
+             (SELECT true AS is_parallel, c.upto AS passed,
+                     -- The offsets of pops that are open or rolled back: `taken` lists them with a row that is not
+                     -- visible. Each entry is seq, first and last offset, as little-endian numbers of 8 bytes.
+                     CASE WHEN c.oldest < c.seq THEN (
+                          SELECT range_agg(int8range(('x' || t[2])::bit(64)::bigint, ('x' || t[3])::bit(64)::bigint, '[]'))
+                            FROM regexp_matches(regexp_replace(encode(c.taken, 'hex'), repeat('(..)', 8),
+                                                               E'\\8\\7\\6\\5\\4\\3\\2\\1', 'g'),
+                                                repeat('(.{16})', 3), 'g') t
+                           WHERE ('x' || t[1])::bit(64)::bigint <> ALL (ARRAY(
+                                 SELECT w.seq FROM queen.parallel_cursor w
+                                  WHERE w.gid = c.gid AND w.pid = c.pid AND w.seq >= c.oldest))) END AS unconfirmed,
+                     NULL::uuid AS lease_id, NULL::bigint AS batch_end, NULL::timestamptz AS expires_at, 0 AS retries,
+                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries
+                FROM queen.parallel_cursor c
+               WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
+               UNION ALL
+             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries
+                FROM queen.cursor c
+               WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
+               LIMIT 1) c ON true
+        WHERE r.qid = e.qid AND (r.registered OR c.passed IS NOT NULL)) g ON true;
+COMMENT ON VIEW queen.stored_position IS 'Part of the other views: the cursor of each consumer group in each partition that it reads.';
+
+-- Internal: the rows of stored_position with the counts that follow from them. No role may select from this view.
 --
 -- Offsets up to `settled` are settled or removed by retention. Later offsets up to `held` have an active lease, and
--- later offsets up to `last_offset` are pending. A registered group reads every partition of its queue. All other
--- groups have named a partition in every pop, and read only these partitions.
+-- later offsets up to `last_offset` are pending.
 CREATE VIEW queen.group_position AS
 WITH clock AS MATERIALIZED (SELECT clock_timestamp() AS now)
-SELECT e.qid,
-       e.pid,
-       e.log_start,
-       e.last_offset,
+SELECT g.qid,
+       g.pid,
+       g.log_start,
+       g.last_offset,
        g.gid,
-       g.name AS consumer_group,
+       g.consumer_group,
        least(x.settled, d.first_unsettled - 1) AS settled,
        -- The offset before the first message that is neither settled nor leased.
        least(CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END,
              d.first_waiting - 1) AS held,
        CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
        CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
-       e.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
+       g.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
            + coalesce(d.waiting, 0) AS pending,
        CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
            + coalesce(d.leased, 0) AS processing,
        coalesce(g.retries, 0) AS retries,
-       clock.now
+       clock.now,
+       g.is_parallel,
+       g.passed,
+       g.unconfirmed,
+       g.not_before
   FROM clock
- CROSS JOIN queen.partition_extent e
-  LEFT JOIN LATERAL (SELECT r.gid, r.name, r.start_at, c.committed, c.batch_end, c.lease_id, c.expires_at, c.retries
-                       FROM queen.subscription r
-                       LEFT JOIN LATERAL (
-                            SELECT * FROM (
-                                SELECT 1 AS n, upto AS committed, NULL::bigint AS batch_end, NULL::uuid AS lease_id,
-                                       NULL::timestamptz AS expires_at, 0 AS retries
-                                  FROM (SELECT upto FROM queen.parallel_cursor
-                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) p
-                                 UNION ALL
-                                SELECT 2, committed, batch_end, lease_id, expires_at, retries
-                                  FROM (SELECT * FROM queen.cursor
-                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) o) both_kinds
-                             ORDER BY n LIMIT 1) c ON true
-                      WHERE r.qid = e.qid AND (r.registered OR c.committed IS NOT NULL)) g ON true
+ CROSS JOIN queen.stored_position g
  CROSS JOIN LATERAL (
-       SELECT greatest(e.log_start - 1,
+       SELECT greatest(g.log_start - 1,
               CASE WHEN g.gid IS NULL THEN -1
-                   WHEN g.committed IS NOT NULL THEN g.committed
+                   WHEN g.passed IS NOT NULL THEN g.passed
                    -- The group has no cursor yet, so it starts where its subscription says.
-                   WHEN e.created_at > g.start_at THEN -1
-                   WHEN coalesce(e.last_write_at < g.start_at, true) THEN e.last_offset
-                   ELSE queen.offset_before(e.pid, e.log_start - 1, e.last_offset, g.start_at)
+                   WHEN g.created_at > g.start_at THEN -1
+                   WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
+                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at)
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
   -- Received messages of a parallel partition that are not settled.
   LEFT JOIN LATERAL (
        SELECT min(v.first_offset) AS first_unsettled,
               min(v.first_offset) FILTER (WHERE NOT v.is_leased) AS first_waiting,
-              sum(v.messages) FILTER (WHERE NOT v.is_leased)::bigint AS waiting,
-              sum(v.messages) FILTER (WHERE v.is_leased)::bigint AS leased,
+              sum(v.last_offset - v.first_offset + 1) FILTER (WHERE NOT v.is_leased)::bigint AS waiting,
+              sum(v.last_offset - v.first_offset + 1) FILTER (WHERE v.is_leased)::bigint AS leased,
               (array_agg(v.lease_id ORDER BY v.due_at) FILTER (WHERE v.is_leased))[1] AS lease_id,
               min(v.due_at) FILTER (WHERE v.is_leased) AS expires_at
-         FROM (SELECT w.first_offset, w.lease_id, w.due_at, w.last_offset - greatest(w.first_offset, e.log_start) + 1 AS messages,
+         FROM (SELECT greatest(w.first_offset, g.log_start) AS first_offset, w.last_offset, w.lease_id, w.due_at,
                       w.lease_id IS NOT NULL AND w.due_at > clock.now AS is_leased
                  FROM queen.delivery w
-                WHERE w.gid = g.gid AND w.pid = e.pid AND w.last_offset >= e.log_start) v) d ON true;
+                WHERE g.is_parallel AND w.gid = g.gid AND w.pid = g.pid
+                UNION ALL
+               SELECT greatest(lower(u), g.log_start), upper(u) - 1, NULL, NULL, false
+                 FROM unnest(g.unconfirmed) u
+                WHERE g.unconfirmed IS NOT NULL) v
+        WHERE v.last_offset >= g.log_start) d ON true;
 COMMENT ON VIEW queen.group_position IS 'Part of the other views: position of each consumer group in each partition that it reads.';
 
 -- The columns pending and processing count the messages of the slowest consumer group in each partition. __QUEUE_MODE__

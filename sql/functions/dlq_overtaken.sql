@@ -8,8 +8,8 @@
 -- Arguments:
 --   ids  Ids of dead letters.
 -- Result: The id of each of these dead letters that has later messages, and their number.
--- Tables: queen.dead_letter_record, queen.partition, queen.subscription, queen.cursor, queen.parallel_cursor (read). Reads
---         all dead letters of the partitions, once.
+-- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
+--         partitions, once.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
     RETURNS TABLE (id uuid, later bigint)
@@ -23,11 +23,9 @@ CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
         SELECT d.partition_id, d.consumer_group, c.committed
           FROM (SELECT DISTINCT r.partition_id, r.consumer_group
                   FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
-          JOIN queen.partition p ON p.partition_id = d.partition_id
-          JOIN queen.subscription g ON g.qid = p.qid AND g.name = d.consumer_group
-         CROSS JOIN LATERAL (SELECT w.committed FROM queen.cursor w
-                              WHERE w.gid = g.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
-         WHERE NOT EXISTS (SELECT FROM queen.parallel_cursor w WHERE w.gid = g.gid AND w.pid = p.pid)),
+         CROSS JOIN LATERAL (SELECT w.passed AS committed FROM queen.stored_position w
+                              WHERE w.partition_id = d.partition_id AND w.consumer_group = d.consumer_group
+                                AND NOT w.is_parallel OFFSET 0) c),
     dead AS (
         -- Do not join with the ids, because the planner could compare each dead letter with each id.
         SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,

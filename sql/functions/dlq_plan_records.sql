@@ -37,10 +37,16 @@ BEGIN
            AND (with_state IS NULL OR i.state = with_state)
          ORDER BY i.n
          LIMIT max_rows),
+    destination AS MATERIALIZED (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there),
+    place AS MATERIALIZED (
+        SELECT s.* FROM destination d
+         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
+         CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w
+                              WHERE w.partition_id = d.to_partition_id AND w.consumer_group = d.consumer_group OFFSET 0) s),
     -- The dead letters of all destination partitions. Read each partition only once, because it can have many.
     again AS MATERIALIZED (
         SELECT r.id, r.partition_id, r.consumer_group, r.at_offset
-          FROM (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there) d
+          FROM destination d
           JOIN queen.dead_letter_record r ON r.partition_id = d.to_partition_id AND r.consumer_group = d.consumer_group)
     SELECT i.n, i.dlq_id, r.queue::text, r.partition::text, i.consumer_group::text,
            coalesce(r.transaction_id, (
@@ -51,9 +57,10 @@ BEGIN
                 WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
                 WHEN g.gid IS NULL THEN 'unknown'
                 WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
-                WHEN coalesce(p.upto, c.committed) >= i.at_offset THEN 'processed'
+                WHEN c.unconfirmed @> i.at_offset THEN 'waiting'
+                WHEN c.passed >= i.at_offset THEN 'processed'
                 WHEN EXISTS (SELECT FROM queen.trimmed m WHERE m.pid = t.pid AND m.upto >= i.at_offset) THEN 'unknown'
-                WHEN p.upto IS NULL AND c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
+                WHEN c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
                 ELSE 'waiting' END,
            a.id
       FROM item i
@@ -63,14 +70,11 @@ BEGIN
       LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
       LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
                        AND a.at_offset = i.at_offset
-      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
-      LEFT JOIN LATERAL (SELECT w.upto FROM queen.parallel_cursor w
-                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) p ON true
+      LEFT JOIN place c ON c.partition_id = i.to_partition_id AND c.gid = g.gid
       LEFT JOIN LATERAL (SELECT w.lease_id IS NOT NULL AND w.due_at > now AS is_leased FROM queen.delivery w
-                          WHERE w.gid = g.gid AND w.pid = t.pid AND i.at_offset BETWEEN w.first_offset AND w.last_offset
-                          LIMIT 1) d ON p.upto IS NOT NULL
-      LEFT JOIN LATERAL (SELECT w.committed, w.batch_end, w.expires_at FROM queen.cursor w
-                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) c ON true
+                          WHERE c.is_parallel AND w.gid = g.gid AND w.pid = t.pid
+                            AND i.at_offset BETWEEN w.first_offset AND w.last_offset
+                          LIMIT 1) d ON true
      ORDER BY i.n;
 END
 $$;

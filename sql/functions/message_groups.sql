@@ -28,28 +28,23 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
     SELECT g.consumer_group, s.state, g.settled + 1,
            CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, c.not_before) END
+           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END
       FROM place t
      CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
-      LEFT JOIN LATERAL (SELECT c.committed, c.not_before FROM queen.cursor c
-                          WHERE c.gid = g.gid AND c.pid = g.pid ORDER BY c.seq DESC LIMIT 1) c ON true
-      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
       LEFT JOIN LATERAL (
-           SELECT p.upto, d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased
-             FROM (SELECT p.upto FROM queen.parallel_cursor p
-                    WHERE p.gid = g.gid AND p.pid = g.pid ORDER BY p.seq DESC LIMIT 1) p
-             LEFT JOIN queen.delivery d ON d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
+           SELECT d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased FROM queen.delivery d
+            WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
             LIMIT 1) w ON true
      CROSS JOIN LATERAL (
            SELECT CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
                        WHEN w.is_leased THEN 'in_progress'
                        WHEN w.due_at > g.now THEN 'resting'
-                       WHEN w.due_at IS NOT NULL THEN 'waiting'
+                       WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
                        -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
-                       WHEN $2 <= coalesce(w.upto, c.committed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
+                       WHEN $2 <= coalesce(g.passed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
                        WHEN $2 < g.log_start THEN 'removed'
                        WHEN $2 <= g.held THEN 'in_progress'
-                       WHEN c.not_before > g.now THEN 'resting'
+                       WHEN g.not_before > g.now THEN 'resting'
                        ELSE 'waiting' END AS state) s
 $$;
 

@@ -21,7 +21,7 @@ const HOSTILE_SCHEMA: &str = "
         EXECUTE format('CREATE FUNCTION evil.%s RETURNS bigint LANGUAGE plpgsql AS $f$ BEGIN PERFORM evil.boom(); RETURN 1; END $f$', f);
       END LOOP;
       FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed',
-          'dropped_duplicate', 'trace', 'trace_name', 'partition_extent', 'group_position', 'pg_proc', 'pg_class', 'pg_namespace'] LOOP
+          'dropped_duplicate', 'trace', 'trace_name', 'partition_extent', 'stored_position', 'group_position', 'pg_proc', 'pg_class', 'pg_namespace'] LOOP
         EXECUTE format('CREATE VIEW evil.%I AS SELECT evil.op(1, 1)', t);
       END LOOP;
     END $$";

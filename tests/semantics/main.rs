@@ -60,6 +60,7 @@ mod sidecar_functions;
 mod sidecar_queries;
 mod status;
 mod stored_data;
+mod stored_position;
 mod subscription;
 mod table_changes;
 mod tenancy;
