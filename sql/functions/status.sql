@@ -15,6 +15,9 @@
 --           paused        a paused consumer group; also by
 --           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
 --           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
+--           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
+--                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
+--                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
 --           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
 --                         message
 --           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
@@ -25,7 +28,7 @@
 --         not processed. group is null for a queue with messages that no group reads.
 --         more: the number of groups that are not in the list.
 -- Errors: None.
--- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event (read).
+-- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     RETURNS json
@@ -45,7 +48,7 @@ BEGIN
           FROM queen.depths() d),
     place AS MATERIALIZED (
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
-               s.paused_at, s.pause_reason,
+               s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
                row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
           FROM depth d
           LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
@@ -56,6 +59,27 @@ BEGIN
         SELECT * FROM queen.replay_plan p
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
+    -- Messages with the number of their deliveries that have ended without an answer.
+    unanswered AS MATERIALIZED (
+        SELECT g.queue, g.consumer_group, g.rank, m.*
+          FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
+                                ORDER BY w.rank LIMIT 50) w
+                 WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
+         CROSS JOIN LATERAL (
+               (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
+                       d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
+                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
+                UNION ALL
+               -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
+               SELECT c.pid, c.passed + 1, 1,
+                      (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
+                          - c.retries - coalesce(c.expires_at > now, false)::int
+                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
+                        UNION
+                       (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
+                CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
+                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
+         WHERE m.deliveries >= 5),
     item(urgency, since, item) AS (
         SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
@@ -87,14 +111,24 @@ BEGIN
                    'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
           FROM plan p WHERE p.state = 'canary_done'
          UNION ALL
-        (SELECT CASE WHEN g.consumer_group IS NULL THEN 6 ELSE 5 END, g.oldest_unsettled_at, json_build_object(
+        (SELECT DISTINCT ON (u.rank) 5, NULL::timestamptz, json_build_object(
+                    'kind', 'redelivered', 'queue', u.queue, 'group', u.consumer_group,
+                    'count', sum(u.messages) OVER (PARTITION BY u.rank),
+                    'partitionId', (SELECT p.partition_id FROM queen.partition p WHERE p.pid = u.pid),
+                    'offset', u.first_offset, 'deliveries', u.deliveries,
+                    'text', format('A message was delivered to group %s %s times without an answer, and may be killing its '
+                                   'consumers. Set the queue option maxDeliveries to make such messages dead letters.',
+                                   u.consumer_group, u.deliveries))
+           FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
+         UNION ALL
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
                     'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
                   WHERE w.paused_at IS NULL AND w.behind > 300) g
           WHERE g.place <= 10)
          UNION ALL
-        (SELECT 7, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
+        (SELECT 8, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
            FROM (SELECT f.queue, count(*) AS n
                    FROM failure f
                    JOIN queen.queue q ON q.tenant = me AND q.name = f.queue
@@ -103,7 +137,7 @@ BEGIN
                     AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
                   GROUP BY f.queue) u)
          UNION ALL
-        (SELECT 8, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
+        (SELECT 9, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
     SELECT json_build_object(
                'at', now,
                'totals', (SELECT json_build_object(

@@ -54,6 +54,7 @@ mod push;
 mod push_refused;
 mod queue_status;
 mod rate;
+mod redelivered;
 mod retention;
 mod retry;
 mod sidecar_functions;
