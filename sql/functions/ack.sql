@@ -27,8 +27,8 @@
 --         but the call raises no SQL error.
 -- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
 --         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in the partition, until the transaction ends.
 CREATE FUNCTION queen.ack(
     partition_id uuid,

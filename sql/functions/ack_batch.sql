@@ -12,8 +12,8 @@
 --         raises no SQL error.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
 --         (damaged segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result

@@ -1,8 +1,9 @@
 -- queen.nack: reports that a consumer could not process a message.
 --
 -- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
--- the consumer group. The lease on the partition ends, and all its messages that are not completed are delivered again.
--- So before the call, complete the messages that were processed before the failed one.
+-- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
+-- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
+-- So process a batch in order, and complete the earlier messages before the call.
 --
 -- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
 --
@@ -19,8 +20,8 @@
 -- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
 --         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
 --         segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.nack(
     lease_id uuid,

@@ -1,9 +1,11 @@
 -- queen.pop: delivers messages of a queue to a consumer group, under a lease.
 --
--- Messages of a partition are delivered in order, starting with the first message that the group has not completed.
--- While the lease lasts, no other consumer of the group receives messages of that partition. Acknowledge the messages
--- with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not acknowledged before the lease
--- expires, they are delivered again. All messages of one call share one lease_id.
+-- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
+-- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
+-- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
+--
+-- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
+-- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
 --
 -- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
 -- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
@@ -36,12 +38,13 @@
 --                      can never change between conflating and not conflating. Conflation is not allowed for
 --                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
 --                      subscribed.
--- Result: The messages, partition by partition, in order. No rows if no message can be delivered now.
+-- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
 --         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
 --         partition skips the damaged partition for a minute, with a WARNING).
--- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
 --        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
 --        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group

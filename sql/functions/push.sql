@@ -20,8 +20,9 @@
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
 --                   order of keys; use queen.push_batch to keep the payload byte for byte.
---   partition       Messages of one partition are delivered in order. The number of consumers of a group that can work
---                   at the same time is at most the number of partitions.
+--   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
+--                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
+--                   option parallel.
 --   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
 --   trace_id        An id that consumers get unchanged.
 --   headers         A JSON object that consumers get unchanged.

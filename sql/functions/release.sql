@@ -6,7 +6,7 @@
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
 -- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
--- Tables: queen.cursor, queen.ready (written).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint

@@ -9,7 +9,7 @@
 -- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
 --         time. NULL if the lease has ended or expired.
 -- Errors: 22023 (seconds is out of range).
--- Tables: queen.cursor, queen.ready (written).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     RETURNS timestamptz

@@ -14,7 +14,8 @@
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
 --         to_timestamp).
--- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
+--         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 CREATE FUNCTION queen.seek(
