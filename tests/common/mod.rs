@@ -11,6 +11,8 @@
 //! # }
 //! ```
 //!
+//! A database has queen's shipped defaults, unless its test chooses an engine: see [`on_both_engines`].
+//!
 //! Tests that need other settings or crash PostgreSQL start their own cluster: [`Cluster::start_with`] for settings,
 //! [`Cluster::durable`] for crashes. A cluster listens only on a unix socket, in its own folder below `/tmp`. As root,
 //! PostgreSQL's programs run as user `postgres`, because PostgreSQL refuses to run as root.
@@ -19,14 +21,16 @@
 //! process closes, the guard stops the cluster and removes its folder. `QUEEN_KEEP=1` keeps the folder, which contains
 //! PostgreSQL's log, and prints its path.
 //!
-//! A test fails if the log of its cluster shows a failed assertion, a crash or a leak: see [`defects`]. The log of the
-//! shared cluster is checked when the test process exits.
+//! A test fails if the log of its cluster shows a failed assertion, a crash, a leak or a lost delivery hint: see
+//! [`defects`]. The log of the shared cluster is checked when the test process exits.
 
 pub mod browser;
 pub mod compare;
+mod engine;
 pub mod session;
 pub mod sidecar;
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io::Write;
@@ -38,6 +42,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, Once, OnceLock};
 use std::time::{Duration, Instant};
 
+pub use engine::{Engine, by_engine};
+pub use queen_test_macros::{on_both_engines, on_ordered_engine, on_parallel_engine};
 pub use tokio_postgres::Client;
 
 /// The superuser of each cluster, and the name of the database that initdb creates.
@@ -64,12 +70,14 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log_line_prefix", "%m [%p] %q%u@%d "),
     ("log_error_verbosity", "verbose"),
     ("timezone", "UTC"),
-    // Tests call maintenance and replays themselves.
-    ("queen.background_worker", "off"),
-    ("queen.automatic_maintenance", "off"),
-    // Most tests are about ordered partitions.
-    ("queen.default_parallel", "none"),
 ];
+
+/// The setting for a cluster whose tests run maintenance, replays or timers themselves. The shared cluster has it,
+/// because most of its tests check the state before and after such a call, and workers would visit hundreds of databases.
+pub const NO_BACKGROUND_WORKER: (&str, &str) = ("queen.background_worker", "off");
+
+/// The warning with which housekeeping reports that it has written a missing delivery hint.
+const LOST_HINT: &str = "lost delivery hint";
 
 /// A running PostgreSQL cluster. Dropping it stops PostgreSQL and removes the folder.
 pub struct Cluster {
@@ -77,6 +85,9 @@ pub struct Cluster {
     dir: PathBuf,
     template_exists: Mutex<bool>,
     next_number: AtomicU32,
+    logins: Mutex<HashSet<String>>,
+    is_shared: bool,
+    expects_lost_hints: bool,
     guard: Guard,
 }
 
@@ -89,7 +100,9 @@ static INITIAL: OnceLock<InitialData> = OnceLock::new();
 pub fn shared_cluster() -> &'static Cluster {
     SHARED.get_or_init(|| {
         let parent = std::env::var("QUEEN_SHARED_CLUSTER_IN").unwrap_or(PARENT_FOLDER.to_owned());
-        Cluster::start_below(&parent, &[])
+        let mut cluster = Cluster::start_below(&parent, &[NO_BACKGROUND_WORKER]);
+        cluster.is_shared = true;
+        cluster
     })
 }
 
@@ -108,12 +121,23 @@ impl Cluster {
 
     /// Starts a cluster that writes as safely as in production, for crash tests.
     pub fn durable() -> Self {
-        Self::start_with(&[("fsync", "on"), ("full_page_writes", "on")])
+        Self::durable_with(&[])
+    }
+
+    /// As [`Self::durable`], with more settings.
+    pub fn durable_with(settings: &[(&str, &str)]) -> Self {
+        Self::start_with(&[&[("fsync", "on"), ("full_page_writes", "on")], settings].concat())
     }
 
     /// Starts a cluster with these settings in addition to the usual ones.
     pub fn start_with(settings: &[(&str, &str)]) -> Self {
         Self::start_below(PARENT_FOLDER, settings)
+    }
+
+    /// Lets this cluster's log report lost delivery hints, for a test that deletes hints on purpose.
+    pub fn expecting_lost_hints(mut self) -> Self {
+        self.expects_lost_hints = true;
+        self
     }
 
     fn start_below(parent: &str, settings: &[(&str, &str)]) -> Self {
@@ -143,6 +167,9 @@ impl Cluster {
             bin,
             template_exists: Mutex::new(false),
             next_number: AtomicU32::new(0),
+            logins: Mutex::default(),
+            is_shared: false,
+            expects_lost_hints: false,
         }
     }
 
@@ -171,7 +198,6 @@ impl Cluster {
     /// [`Self::fresh_database`] for tests that are not async.
     pub fn fresh_database_blocking(&self) -> String {
         let name = format!("t{}", self.next_number.fetch_add(1, Relaxed));
-        // Copies are made one at a time, because PostgreSQL refuses to copy a template that is in use.
         let mut template_exists = self.template_exists.lock().unwrap_or_else(|e| e.into_inner());
         if !*template_exists {
             self.psql(SUPERUSER, &format!("CREATE DATABASE {TEMPLATE}"));
@@ -180,15 +206,35 @@ impl Cluster {
             self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
             *template_exists = true;
         }
-        self.psql(SUPERUSER, &format!("CREATE DATABASE {name} TEMPLATE {TEMPLATE}"));
+        drop(template_exists);
+        // Copying files is faster than writing their pages to the WAL, but its checkpoints would weaken crash tests.
+        let strategy = if self.is_shared { "FILE_COPY" } else { "WAL_LOG" };
+        self.create_database(&name, &format!("TEMPLATE {TEMPLATE} STRATEGY {strategy}"));
         name
     }
 
     /// Creates a database without the extension, and returns its name.
     pub fn empty_database(&self) -> String {
         let name = format!("e{}", self.next_number.fetch_add(1, Relaxed));
-        self.psql(SUPERUSER, &format!("CREATE DATABASE {name}"));
+        self.create_database(&name, "");
         name
+    }
+
+    /// Creates a database with the engine of the running test.
+    fn create_database(&self, name: &str, options: &str) {
+        let mut psql = self.psql_command(SUPERUSER);
+        psql.args(["-v", "ON_ERROR_STOP=1", "-c", &format!("CREATE DATABASE {name} {options}")]);
+        if let Some(engine) = Engine::current() {
+            psql.args(["-c", &format!("ALTER DATABASE {name} SET queen.default_parallel = '{}'", engine.option())]);
+        }
+        run(&mut psql);
+        if self.is_shared {
+            engine::drop_after_test(name);
+            // Each database takes 9 MB. One with a prepared transaction cannot be dropped, and stays.
+            if let Some(unused) = engine::take_unused_database() {
+                self.try_psql(SUPERUSER, &format!("DROP DATABASE {unused} WITH (FORCE)"));
+            }
+        }
     }
 
     /// Connects as superuser.
@@ -216,8 +262,12 @@ impl Cluster {
         Ok(client)
     }
 
-    /// Creates a login that is a member of these roles.
+    /// Creates a login that is a member of these roles. The runs of a test on both engines share it.
     pub fn create_login(&self, login: &str, roles: &[&str]) {
+        let mut logins = self.logins.lock().unwrap_or_else(|e| e.into_inner());
+        if !logins.insert(format!("{login} {roles:?}")) {
+            return;
+        }
         self.psql(SUPERUSER, &format!("CREATE ROLE \"{login}\" LOGIN"));
         for role in roles {
             self.psql(SUPERUSER, &format!("GRANT \"{role}\" TO \"{login}\""));
@@ -393,7 +443,9 @@ impl Drop for Cluster {
     /// folder.
     fn drop(&mut self) {
         let log = self.log();
-        let defects = defects(&log).join("\n");
+        let mut defects = defects(&log);
+        defects.retain(|line| !(self.expects_lost_hints && line.contains(LOST_HINT)));
+        let defects = defects.join("\n");
         if std::thread::panicking() {
             let from = log.lines().count().saturating_sub(40);
             let tail: Vec<&str> = log.lines().skip(from).collect();
@@ -405,7 +457,7 @@ impl Drop for Cluster {
 }
 
 /// Returns the lines of PostgreSQL's log that no test may cause: failed assertions, crashes (SIGABRT, SIGBUS, SIGSEGV),
-/// and leaks of locks, pins, snapshots, relations or memory.
+/// leaks of locks, pins, snapshots, relations or memory, and lost delivery hints.
 pub fn defects(log: &str) -> Vec<&str> {
     const WARNINGS: &[&str] = &[
         " leak: ",
@@ -417,6 +469,7 @@ pub fn defects(log: &str) -> Vec<&str> {
         "problem in alloc set",
         "problem in Generation",
         "problem in slab",
+        LOST_HINT,
     ];
     const CRASHES: &[&str] = &["by signal 6:", "by signal 7:", "by signal 11:"];
     let is_defect = |line: &&str| {
@@ -585,11 +638,12 @@ fn run(command: &mut Command) -> Output {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn defects_are_failed_assertions_crashes_and_leaks() {
+    fn defects_are_failed_assertions_crashes_leaks_and_lost_hints() {
         let defective = "\
 TRAP: FailedAssertion(\"nkeys == scan->numberOfKeys\", File: \"indexam.c\", Line: 346, PID: 7)
 2026-01-01 00:00:00.000 UTC [7] LOG:  00000: server process (PID 8) was terminated by signal 11: Segmentation fault
 2026-01-01 00:00:00.000 UTC [7] postgres@t0 WARNING:  01000: buffer refcount leak: [001] (rel=base/5/1, blockNum=0)
+2026-01-01 00:00:00.000 UTC [7] WARNING:  01000: queen has replaced a lost delivery hint
 2026-01-01 00:00:00.000 UTC [7] postgres@t0 WARNING:  01000: you don't own a lock of type ShareLock";
         let harmless = "\
 2026-01-01 00:00:00.000 UTC [7] LOG:  00000: server process (PID 8) was terminated by signal 9: Killed

@@ -4,7 +4,7 @@ use crate::support::*;
 use queen_tests::Cluster;
 use queen_tests::session::{Session, quote};
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_forwarded_dead_letter_has_its_cause_in_a_header_and_an_unchanged_payload() {
     let session = new_database().await;
     configure(&session, "q", r#"{"deadLetterTo": ".dead", "retryLimit": 1, "retryBackoff": "none"}"#).await;
@@ -31,7 +31,7 @@ async fn a_forwarded_dead_letter_has_its_cause_in_a_header_and_an_unchanged_payl
     assert_eq!(forwarded, wanted.join("\n"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_depth_of_a_dead_letter_queue_is_its_number_of_unread_messages() {
     let session = new_database().await;
     configure(&session, "q", r#"{"deadLetterTo": ".dead"}"#).await;
@@ -47,7 +47,7 @@ async fn the_depth_of_a_dead_letter_queue_is_its_number_of_unread_messages() {
     assert_eq!(session.number(depth).await, 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failed_message_is_not_retried_after_its_deadline() {
     let session = new_database().await;
     configure(&session, "q", r#"{"deadlines": true, "retryLimit": 9}"#).await;
@@ -86,7 +86,7 @@ async fn attempts_and_the_pause_between_them_survive_a_crash() {
     assert_eq!(query_text(&session, "SELECT transaction_id, attempts, status FROM queen.dlq()").await, "a|2|pending");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_contains_the_details_of_message_and_failure() {
     let session = new_database().await;
     configure(&session, "q", r#"{"owner": "inventory", "retryLimit": 1, "retryBackoff": "none"}"#).await;
@@ -117,7 +117,7 @@ async fn a_dead_letter_contains_the_details_of_message_and_failure() {
     assert_eq!(session.one("SELECT owner FROM queen.dlq_stats()").await, "inventory");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_replays_nothing_until_it_is_run() {
     let session = new_database().await;
     file_dead_letters(&session, "q", &["a"]).await;
@@ -129,7 +129,7 @@ async fn a_plan_replays_nothing_until_it_is_run() {
     assert_eq!(session.one("SELECT status FROM queen.dlq()").await, "pending");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_approved_plan_keeps_all_details_of_the_decision_and_its_exact_dead_letters() {
     let session = new_database().await;
     configure(&session, "q", r#"{"requireApproval": true}"#).await;
@@ -158,7 +158,7 @@ async fn an_approved_plan_keeps_all_details_of_the_decision_and_its_exact_dead_l
     assert_eq!(session.one(status).await, "a approved, b approved, c pending");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dead_letters_can_be_joined_with_business_tables() {
     let session = new_database().await;
     session.run("CREATE TABLE shop_order (id text PRIMARY KEY, total numeric); INSERT INTO shop_order VALUES ('a', 120), ('b', 30), ('c', 7)")
@@ -169,7 +169,7 @@ async fn dead_letters_can_be_joined_with_business_tables() {
     assert_eq!(query_text(&session, affected_orders).await, "2|150");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_documented_cleanup_deletes_old_dead_letters_except_pending_ones() {
     let session = new_database().await;
     file_dead_letters(&session, "q", &["old", "new", "undecided"]).await;
@@ -214,7 +214,7 @@ fn every_test_named_in_the_requirements_exists() {
     assert!(names.count() > 50);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_audit_event_of_a_repair_has_the_hashes_of_both_payloads() {
     let session = new_database().await;
     session.run(&format!("SET queen.encryption_keys = 'k:{}'", "01".repeat(32))).await;

@@ -11,7 +11,7 @@ const LIMITED_RETRIES: &str = r#"{"retryLimit": 2, "retryBackoff": "exponential"
     "maxElapsedSeconds": 600, "deadLetterTo": ".dead",
     "deadLetterRules": [{"pattern": "timed? ?out", "class": "transient", "code": "db_timeout"}]}"#;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_without_retries_left_has_one_dead_letter_with_its_original_id() {
     let session = new_database().await;
     configure(&session, "orders", LIMITED_RETRIES).await;
@@ -43,7 +43,7 @@ async fn a_message_without_retries_left_has_one_dead_letter_with_its_original_id
     assert_eq!(copy, format!("{original}|3"));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn malformed_and_poison_messages_are_filed_with_redacted_payload_and_error() {
     let session = new_database().await;
     configure(
@@ -92,7 +92,7 @@ async fn malformed_and_poison_messages_are_filed_with_redacted_payload_and_error
     assert!(normalize(poison).starts_with(poisoned), "{poison}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_filed_again_after_a_lost_response_has_one_dead_letter() {
     let session = new_database().await;
     configure(&session, "orders", r#"{"deadLetterTo": ".dead"}"#).await;
@@ -119,7 +119,7 @@ async fn a_message_filed_again_after_a_lost_response_has_one_dead_letter() {
     assert_eq!(session.number("SELECT count(*) FROM queen.messages('orders.dead')").await, 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_not_acknowledged_until_its_dead_letter_is_committed() {
     let session = new_database().await;
     configure(&session, "orders", r#"{"deadLetterTo": ".dead"}"#).await;
@@ -188,7 +188,7 @@ async fn reserve(session: &Session, id: &str) -> i64 {
         .await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_replay_and_repeated_deliveries_of_an_order_reserve_it_once() {
     for committed_before_it_timed_out in [false, true] {
         let session = new_database().await;
@@ -224,7 +224,7 @@ async fn a_replay_and_repeated_deliveries_of_an_order_reserve_it_once() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn unapproved_expired_and_too_large_replays_are_refused() {
     let session = new_database().await;
     configure(&session, "orders", r#"{"requireApproval": true}"#).await;
@@ -269,7 +269,7 @@ const SECRETS: [&str; 6] = [
     "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiI0NyJ9.c2lnbmF0dXJlLW9mLTQ3",
 ];
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn secrets_appear_in_no_dead_letter_log_or_alert() {
     let session = new_database().await;
     configure(
@@ -369,7 +369,7 @@ async fn process_order(session: &Session, watcher: &Session, queue: &str, next_q
     true
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn replayed_orders_pass_through_three_queues_with_one_effect_in_each() {
     let session = new_database().await;
     let watcher = second_session(&session).await;

@@ -80,6 +80,9 @@ pub async fn end_leases_and_pauses(session: &Session) {
                         not_before = CASE WHEN c.not_before > t THEN t ELSE c.not_before END
                   WHERE gid = c.gid AND pid = c.pid AND seq = c.seq;
                END LOOP;
+               t := clock_timestamp();
+               UPDATE queen.ready SET due_at = t WHERE due_at > t AND pid IN (SELECT pid FROM queen.delivery);
+               UPDATE queen.delivery SET due_at = t WHERE due_at > t;
              END $$",
         )
         .await;

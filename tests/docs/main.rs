@@ -12,7 +12,7 @@ mod links;
 mod markdown;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use queen_tests::{SUPERUSER, shared_cluster};
+use queen_tests::shared_cluster;
 use std::fs;
 use std::path::Path;
 
@@ -53,7 +53,5 @@ fn run(name: &str, document: &Path) -> Result<(), Failed> {
     }
     let cluster = shared_cluster();
     let database = cluster.fresh_database_blocking();
-    // The examples must work with the defaults that users have.
-    cluster.psql(SUPERUSER, &format!("ALTER DATABASE {database} SET queen.default_parallel = 'default'"));
     examples::failures(cluster, &database, name, &blocks)?.into_iter().next().map_or(Ok(()), |first| Err(first.into()))
 }

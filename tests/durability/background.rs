@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// Starts a cluster with background workers, as after an installation.
 fn start_cluster() -> Arc<Cluster> {
-    Arc::new(Cluster::start_with(&[("queen.background_worker", "on"), ("queen.automatic_maintenance", "on")]))
+    Arc::new(Cluster::start())
 }
 
 /// Pushes 10 messages that retention removes after a second.
@@ -97,11 +97,7 @@ async fn workers_write_in_a_database_that_is_read_only_by_default() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lack_of_worker_slots_is_reported_and_waiting_consumers_store_scheduled_messages() {
     // The launcher takes the only slot.
-    let cluster = Cluster::start_with(&[
-        ("queen.background_worker", "on"),
-        ("max_worker_processes", "1"),
-        ("max_logical_replication_workers", "0"),
-    ]);
+    let cluster = Cluster::start_with(&[("max_worker_processes", "1"), ("max_logical_replication_workers", "0")]);
     let db = cluster.fresh_database().await;
     let session = Session::open(&cluster, &db).await;
     session.run("SELECT queen.push('later', '1', delay => '0')").await;
@@ -115,7 +111,6 @@ async fn lack_of_worker_slots_is_reported_and_waiting_consumers_store_scheduled_
 async fn maintenance_that_never_ran_is_as_old_as_the_installation() {
     let cluster = queen_tests::shared_cluster();
     let db = cluster.fresh_database().await;
-    cluster.psql(&db, &format!("ALTER DATABASE {db} SET queen.automatic_maintenance = on"));
     cluster.psql(&db, "UPDATE queen.maintenance_progress SET due_at = now() - interval '2 hours'");
     // An unfinished restore keeps the sidecar from running the first round.
     cluster.psql(&db, "COPY queen.cursor FROM '/dev/null'");

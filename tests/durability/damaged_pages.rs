@@ -1,7 +1,7 @@
 //! If a page is damaged, the call that reads it fails, but no session ends.
 
-use queen_tests::Cluster;
 use queen_tests::session::{Session, sqlstate};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 
@@ -13,7 +13,7 @@ const RELATIONS: [&str; 7] =
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_page_fails_the_call_that_reads_it_and_ends_no_session() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let db = cluster.fresh_database().await;
     let session = Session::open(&cluster, &db).await;
     session

@@ -306,7 +306,7 @@ async fn documented_python_consumer_files_invalid_payments_as_dead_letters() {
     assert_errors_are_dead_letters(&session).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn payment_that_kills_its_consumer_becomes_a_dead_letter_if_the_pop_commits_first() {
     let (db, session) = create_bank().await;
     session

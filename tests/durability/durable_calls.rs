@@ -1,7 +1,7 @@
 //! The effect of a call is on disk as soon as the call has returned. Each call here is the last one before a crash.
 
-use queen_tests::Cluster;
 use queen_tests::session::Session;
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::sync::Arc;
 
 struct Call {
@@ -179,7 +179,8 @@ async fn effect_after_crash(cluster: &Arc<Cluster>, db: &str, call: &Call, queue
 /// must require one, even though most of them neither push nor complete messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn effect_of_a_call_survives_a_crash_right_after_its_result() {
-    let cluster = Arc::new(Cluster::durable());
+    // The commit of a worker would also flush a call that has not flushed itself.
+    let cluster = Arc::new(Cluster::durable_with(&[NO_BACKGROUND_WORKER]));
     // Only commits flush the log.
     cluster.configure(&[("wal_writer_delay", "10s"), ("autovacuum", "off")]);
     cluster.restart();

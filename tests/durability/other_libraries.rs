@@ -1,8 +1,8 @@
 //! Another library comes before `queen` in `shared_preload_libraries`. When a transaction commits, its callback runs
 //! after queen's, and may still reject the commit or write to tables.
 
-use queen_tests::Cluster;
 use queen_tests::session::{Session, sqlstate};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -73,9 +73,9 @@ fn build_library(folder: &Path) -> PathBuf {
 }
 
 fn start_cluster() -> Cluster {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let library = build_library(cluster.socket_dir());
-    // The WAL writer must not flush commits that do not flush themselves.
+    // Neither a worker nor the WAL writer may flush commits that do not flush themselves.
     let libraries = format!("{}, queen", library.display());
     cluster.configure(&[("shared_preload_libraries", &libraries), ("wal_writer_delay", "10s")]);
     cluster.restart();

@@ -2,8 +2,8 @@
 //!
 //! `QUEEN_REPLAY_RECORDS=100000 QUEEN_REPLAY_RATE=500` sets a realistic size for a manual run.
 
-use queen_tests::Cluster;
 use queen_tests::session::Session;
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ async fn check_peak_rate(session: &Session, rate: i64) {
 async fn plan_survives_crashes_and_moves_each_message_once() {
     let (records, rate) =
         (environment_number("QUEEN_REPLAY_RECORDS", 1500), environment_number("QUEEN_REPLAY_RATE", 500));
-    let cluster = Arc::new(Cluster::durable());
+    let cluster = Arc::new(Cluster::durable_with(&[NO_BACKGROUND_WORKER]));
     let db = cluster.fresh_database().await;
     start_plan(&Session::open(&cluster, &db).await, records, rate).await;
     for round in 0..4 {
@@ -121,7 +121,7 @@ async fn plan_survives_crashes_and_moves_each_message_once() {
 async fn replays_keep_their_rate_within_five_percent() {
     let (records, rate) =
         (environment_number("QUEEN_REPLAY_RECORDS", 1500), environment_number("QUEEN_REPLAY_RATE", 300));
-    let cluster = Arc::new(Cluster::durable());
+    let cluster = Arc::new(Cluster::durable_with(&[NO_BACKGROUND_WORKER]));
     let db = cluster.fresh_database().await;
     let session = Session::open(&cluster, &db).await;
     start_plan(&session, records, rate).await;
@@ -151,8 +151,6 @@ async fn replays_keep_their_rate_within_five_percent() {
 async fn background_worker_runs_plans_and_continues_after_a_crash() {
     let cluster = Arc::new(Cluster::durable());
     let db = cluster.fresh_database().await;
-    cluster.configure(&[("queen.background_worker", "on")]);
-    crash(&cluster).await;
     start_plan(&Session::open(&cluster, &db).await, 300, 200).await;
     tokio::time::sleep(Duration::from_millis(700)).await;
     crash(&cluster).await;

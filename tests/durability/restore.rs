@@ -38,7 +38,6 @@ pub async fn fill(session: &Session) {
 /// Calls all background work, and reads what a monitor reads.
 pub async fn force_background_work(session: &Session) {
     for sql in [
-        "SET queen.automatic_maintenance = on",
         "SELECT * FROM queen.queues",
         "SELECT * FROM queen.dlq_stats()",
         "UPDATE queen.maintenance_progress SET due_at = '2000-01-01', tidied_at = NULL",
@@ -106,7 +105,6 @@ fn tables_to_stop_at(cluster: &Cluster, database: &str) -> Vec<String> {
 
 /// Starts a sidecar, and waits until it has called its background work once.
 async fn start_sidecar(cluster: &'static Cluster, database: &str, session: &Session) -> Sidecar {
-    session.run(&format!("ALTER DATABASE {database} SET queen.automatic_maintenance = on")).await;
     let sidecar = Sidecar::start(cluster, database);
     session
         .wait_for(

@@ -1,7 +1,7 @@
 //! A synchronous standby is down. Messages whose commit waits for it are not visible yet, like rows of ordinary tables.
 
-use queen_tests::Cluster;
 use queen_tests::session::{BackgroundCall, Session, WAIT_TIMEOUT};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 use std::time::{Duration, Instant};
 
 async fn wait_until_waiting_for_standby(observer: &Session, pid: i32) {
@@ -50,7 +50,7 @@ async fn require_standby(cluster: &Cluster, s: &[Session]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_not_delivered_before_the_standby_has_them() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
     require_standby(&cluster, &s).await;
     s[1].run("BEGIN").await;
@@ -68,7 +68,7 @@ async fn messages_are_not_delivered_before_the_standby_has_them() {
 /// Sessions read changed settings only between two statements.
 #[tokio::test(flavor = "multi_thread")]
 async fn push_waits_for_a_standby_that_was_configured_after_its_begin() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
     s[1].run("BEGIN").await;
     s[1].append("q", "Default", &["held"]).await;
@@ -84,7 +84,7 @@ async fn push_waits_for_a_standby_that_was_configured_after_its_begin() {
 /// the standby must not append a message of one whose commit does.
 #[tokio::test(flavor = "multi_thread")]
 async fn synchronous_push_is_not_stored_by_an_asynchronous_one() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
     require_standby(&cluster, &s).await;
     for round in 0..10 {
@@ -105,9 +105,9 @@ async fn synchronous_push_is_not_stored_by_an_asynchronous_one() {
 
 /// A job that reads the newest data when it starts must not start between the check of a duplicate push and the moment
 /// at which the changes of the pushing transaction become visible.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn a_message_does_not_start_before_the_changes_of_a_duplicate_push_are_visible() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
     require_standby(&cluster, &s).await;
     let push = "SELECT status FROM queen.push('q', '1', transaction_id => 'a', unique_until => 'started')";

@@ -1,13 +1,14 @@
 //! Background work leaves the tables of a logical subscriber alone.
 
 use crate::restore::{HOLD, assert_complete, fill, force_background_work};
-use queen_tests::Cluster;
 use queen_tests::session::{Session, sqlstate};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriber_is_left_alone_until_it_takes_over() {
     // The launcher of logical replication starts at most one worker in each `wal_retrieve_retry_interval`.
-    let cluster = Cluster::start_with(&[("wal_level", "logical"), ("wal_retrieve_retry_interval", "20ms")]);
+    let cluster =
+        Cluster::start_with(&[("wal_level", "logical"), ("wal_retrieve_retry_interval", "20ms"), NO_BACKGROUND_WORKER]);
     let (source, copy) = (cluster.fresh_database().await, cluster.fresh_database().await);
     let (publisher, subscriber) = (Session::open(&cluster, &source).await, Session::open(&cluster, &copy).await);
     publisher.run("CREATE PUBLICATION everything FOR ALL TABLES").await;

@@ -1,7 +1,7 @@
 //! Scheduled messages survive crashes and dumps, and background workers store them.
 
-use queen_tests::Cluster;
 use queen_tests::session::Session;
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
 
 /// Waits until the queue has this many messages.
 async fn wait_for_messages(session: &Session, count: i64) {
@@ -10,7 +10,7 @@ async fn wait_for_messages(session: &Session, count: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn background_workers_store_scheduled_messages_without_a_call() {
-    let cluster = Cluster::start_with(&[("queen.background_worker", "on")]);
+    let cluster = Cluster::start();
     let session = Session::open(&cluster, &cluster.fresh_database().await).await;
     // An earlier time must wake the worker that waits for the later one.
     for (n, delay) in [(1, "2 seconds"), (2, "500 ms"), (3, "0")] {
@@ -30,7 +30,7 @@ async fn background_workers_store_scheduled_messages_without_a_call() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_while_messages_are_stored_neither_loses_nor_repeats_one() {
     const MESSAGES: i64 = 10_000;
-    let cluster = Cluster::durable();
+    let cluster = Cluster::durable_with(&[NO_BACKGROUND_WORKER]);
     let db = cluster.fresh_database().await;
     let mut session = Session::open(&cluster, &db).await;
     let push = "SELECT queen.push('q', '1', (n % 100)::text, n::text, delay => '0') FROM generate_series(1, 10000) n";
@@ -67,7 +67,7 @@ async fn a_chain_of_scheduled_messages_survives_crashes() {
             PERFORM queen.ack(m.partition_id, m.transaction_id, lease_id => m.lease_id);
           END IF;
         END $$";
-    let cluster = Cluster::durable();
+    let cluster = Cluster::durable_with(&[NO_BACKGROUND_WORKER]);
     let db = cluster.fresh_database().await;
     let session = Session::open(&cluster, &db).await;
     session

@@ -49,7 +49,9 @@ async fn no_delivered_message_is_lost_in_a_failover() {
         empty_pops = if is_connected || !messages.is_empty() { 0 } else { empty_pops + 1 };
         delivered.extend(messages.into_iter().map(|message| message.transaction_id));
     }
-    observer.wait_for("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'").await;
+    observer
+        .wait_for("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'push'")
+        .await;
 
     let session = fail_over(&primary, &standby, &database).await;
     let stored: HashSet<String> = session.stored_ids("q").await.remove("p").into_iter().flatten().collect();
@@ -84,7 +86,7 @@ async fn message_is_delivered_again_if_the_new_primary_does_not_know_its_lease()
 #[tokio::test(flavor = "multi_thread")]
 async fn background_worker_of_the_new_primary_continues_a_replay_plan() {
     const RECORDS: i64 = 300;
-    let primary = Cluster::start_with(&[SYNCHRONOUS, &[("queen.background_worker", "on")]].concat());
+    let primary = Cluster::start_with(SYNCHRONOUS);
     let standby = primary.start_standby(LAST);
     let database = primary.fresh_database().await;
     let session = Session::open(&primary, &database).await;

@@ -16,6 +16,8 @@ async fn sidecar_with_messages() -> Sidecar {
     let keys = "one:0101010101010101010101010101010101010101010101010101010101010101";
     // Set before the sidecar connects, because it applies only to new sessions.
     shared_cluster().psql(&database, &format!("ALTER DATABASE {database} SET queen.encryption_keys = '{keys}'"));
+    // Automatic maintenance would remove the emptied partition, at a time that the test does not choose.
+    shared_cluster().psql(&database, &format!("ALTER DATABASE {database} SET queen.automatic_maintenance = off"));
     let http = Sidecar::start_with(shared_cluster(), &database, &AUTHENTICATION);
     let sql = http.sql().await;
     let push = format!("SELECT queen.push('q', '{{\"card\": \"{SECRET}\"}}'");

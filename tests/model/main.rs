@@ -21,7 +21,11 @@ const REGRESSIONS: &[u64] = &[
 async fn run_all(seeds: impl IntoIterator<Item = u64>) {
     // Leave no free worker process that could subscribe a group, because such a group stays subscribed after a rollback,
     // which the model does not know.
-    let cluster = queen_tests::Cluster::start_with(&[("max_worker_processes", "2")]);
+    let cluster = queen_tests::Cluster::start_with(&[
+        ("max_worker_processes", "2"),
+        ("queen.default_parallel", "none"),
+        queen_tests::NO_BACKGROUND_WORKER,
+    ]);
     let db = cluster.fresh_database().await;
     for seed in seeds {
         run(&cluster, &db, seed).await;

@@ -326,7 +326,7 @@ impl History {
 #[tokio::test(flavor = "multi_thread")]
 async fn parallel_partitions_match_the_model_through_a_crash_a_restore_and_a_failover() {
     for seed in 0..environment_number("QUEEN_PARALLEL_SEEDS").unwrap_or(1) {
-        let primary = Cluster::start();
+        let primary = Cluster::start_with(&[("queen.default_parallel", "none"), queen_tests::NO_BACKGROUND_WORKER]);
         let db = primary.fresh_database().await;
         let mut history = History::new(&primary, &db, seed).await;
         history.make_calls().await;

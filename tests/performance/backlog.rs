@@ -66,7 +66,7 @@ async fn compare(report: &mut Report, topic: &str, few: &Partition, many: &Parti
         .await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_and_ack_cost_the_same_with_a_backlog_of_1_000_and_1_000_000_messages() {
     let few = Partition::open(1_000, 0).await;
     let many = Partition::open(1_000_000, 0).await;
@@ -75,7 +75,7 @@ async fn pop_and_ack_cost_the_same_with_a_backlog_of_1_000_and_1_000_000_message
     report.assert_within_limits();
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_and_ack_cost_the_same_after_1_000_and_1_000_000_consumed_messages() {
     let few = Partition::open(1_000, 1_000).await;
     let many = Partition::open(1_000, 1_000_000).await;
@@ -89,7 +89,7 @@ enum Ack {
     EachId,
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn ack_of_100_ids_costs_at_most_15_times_an_ack_of_their_lease() {
     let partition = Partition::open(1_000, 0).await;
     let mut report = Report::default();

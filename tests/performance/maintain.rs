@@ -3,7 +3,7 @@
 use crate::support::{Backend, ROUNDS, Report, cluster};
 use queen_tests::session::Session;
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn no_call_waits_for_an_open_transaction_with_a_maintain() {
     let db = cluster().fresh_database().await;
     let (maintainer, worker, observer) =

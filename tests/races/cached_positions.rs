@@ -23,17 +23,17 @@ async fn push_after_rolled_back_pop(begin: &str, end: &str) {
     assert_eq!(drain(consumer, "q", "g").await, ["next"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn push_is_delivered_after_a_rolled_back_pop() {
     push_after_rolled_back_pop("BEGIN", "ROLLBACK").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn push_is_delivered_after_a_pop_in_a_rolled_back_savepoint() {
     push_after_rolled_back_pop("BEGIN; SAVEPOINT s", "ROLLBACK TO s; COMMIT").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_finds_its_queue_after_vacuum_has_shortened_the_tables() {
     for vacuum in ["VACUUM FULL", "VACUUM (TRUNCATE on, INDEX_CLEANUP on)"] {
         let s = sessions(2).await;
@@ -51,7 +51,7 @@ async fn pop_finds_its_queue_after_vacuum_has_shortened_the_tables() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_does_not_read_a_queue_whose_row_has_taken_the_place_of_its_own() {
     let s = sessions(2).await;
     for queue in ["b", "a"] {
@@ -64,7 +64,7 @@ async fn pop_does_not_read_a_queue_whose_row_has_taken_the_place_of_its_own() {
     assert_eq!(s[0].pop("'a'").await[0].transaction_id, "a2");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_ignores_segments_that_it_has_cached_before_the_extension_was_created_again() {
     let s = sessions(2).await;
     s[1].append("q", "p", &["old1", "old2", "old3", "old4"]).await;

@@ -9,7 +9,7 @@ const TRIES: u64 = 120;
 
 /// A new session has to pass many used delivery hints before it finds a valid one. This takes long enough to be
 /// cancelled.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pop_cancelled_while_it_searches_for_hints_ends_no_session() {
     let s = sessions(1).await;
     let db = s[0].one("SELECT current_database()").await;
@@ -45,7 +45,7 @@ async fn pop_cancelled_while_it_searches_for_hints_ends_no_session() {
 }
 
 /// `queen.transaction` runs in a subtransaction, which a cancellation must roll back.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn cancelled_transaction_call_leaves_the_session_usable() {
     let s = sessions(2).await;
     let [holder, caller] = s.as_slice() else { panic!("two sessions") };

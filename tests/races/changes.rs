@@ -98,7 +98,7 @@ async fn listener_holds_no_snapshot_and_no_lock_and_can_be_cancelled() {
     assert_eq!(changed_queues(&s[1], &position).await, ["q"], "its session stays usable");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn every_call_that_can_make_messages_available_is_reported() {
     let s = sessions(2).await;
     let leased = "SELECT lease_id FROM queen.pop('q', 'g', 2, lease_seconds => 3600) LIMIT 1";

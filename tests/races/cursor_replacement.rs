@@ -106,7 +106,7 @@ async fn call_during_renewals(call: &str, expected: &str) -> Vec<String> {
     unexpected
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn ack_during_renewals_of_its_lease_finds_the_cursor() {
     // After a rollback, the backend does not use its cached position of the row, but scans the index.
     let call = "BEGIN; ROLLBACK;
@@ -114,25 +114,25 @@ async fn ack_during_renewals_of_its_lease_finds_the_cursor() {
     assert_eq!(call_during_renewals(call, "unresolvable").await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn renewal_during_other_renewals_finds_the_lease() {
     let call = "SELECT queen.renew_lease('{lease}', 3600) IS NOT NULL";
     assert_eq!(call_during_renewals(call, "t").await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn nack_during_renewals_of_its_lease_finds_the_lease() {
     let call = "SELECT split_part((queen.nack('{lease}', 'nothing')).error, ':', 1)";
     assert_eq!(call_during_renewals(call, "unresolvable").await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_during_renewals_finds_the_lease_and_creates_no_cursor() {
     let call = "BEGIN; ROLLBACK; SELECT count(*) FROM queen.pop('{queue}', 'g', partition => 'Default')";
     assert_eq!(call_during_renewals(call, "0").await, [""; 0]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn queue_is_found_while_others_configure_it() {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;

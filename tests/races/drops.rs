@@ -28,7 +28,7 @@ const CALLS: &[&str] = &[
 
 // The drop waits for the transaction that replaces the cursor's row. Then it must also delete the new row, which a
 // plain DELETE would not see.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn dropped_group_starts_again_at_the_first_message() {
     for call in CALLS {
         // The group pops any partition, or a named one.
@@ -53,7 +53,7 @@ async fn dropped_group_starts_again_at_the_first_message() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn dropping_a_group_removes_a_cursor_that_is_being_created() {
     let s = sessions(3).await;
     let [observer, consumer, dropper] = s.as_slice() else { unreachable!() };
@@ -70,7 +70,7 @@ async fn dropping_a_group_removes_a_cursor_that_is_being_created() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn dropping_a_group_removes_cursors_that_are_newer_than_the_snapshot() {
     let s = sessions(2).await;
     let [dropper, other] = s.as_slice() else { unreachable!() };
@@ -94,7 +94,7 @@ async fn file_dead_letter(observer: &Session) -> String {
 }
 
 // Both calls lock partitions and the dead letter. If they did so in different orders, they would deadlock.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn moving_a_dead_letter_waits_for_an_earlier_drop_of_its_queue() {
     // Into its old partition, into a new partition, and into a new queue.
     for target in ["", ", NULL, 'new'", ", 'new'"] {
@@ -117,7 +117,7 @@ async fn moving_a_dead_letter_waits_for_an_earlier_drop_of_its_queue() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn dropping_a_queue_waits_for_an_earlier_move_of_its_dead_letter() {
     for target in ["", ", NULL, 'new'", ", 'new'"] {
         let s = sessions(4).await;
@@ -186,18 +186,18 @@ async fn push_after_drop_and_vacuum(removed_row: RemovedRow) {
     assert_eq!(other.stored_ids("q").await["Default"], ["pending", "next"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pending_push_creates_a_new_queue_after_drop_and_vacuum() {
     push_after_drop_and_vacuum(RemovedRow::BeforeAnother).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pending_push_creates_a_new_queue_after_drop_and_vacuum_of_the_last_row() {
     push_after_drop_and_vacuum(RemovedRow::LastOfPage).await;
 }
 
 /// A transaction with an old snapshot would not delete rows that were committed since, so it must not drop a queue.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn drop_queue_leaves_no_rows_at_any_isolation_level() {
     let s = sessions(2).await;
     let [admin, producer] = s.as_slice() else { panic!("two sessions") };

@@ -28,7 +28,7 @@ async fn start_append(pusher: &Session, observer: &Session, id: &str) -> Backgro
 
 // The pop finds the partition empty through the first hint. It must not delete the second hint as a repetition, because
 // that may belong to a message that was stored in between.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pop_keeps_a_second_hint_of_a_partition_that_was_empty_at_the_first() {
     let (db, s) = sessions(3).await;
     let [observer, holder, pusher] = s.as_slice() else { unreachable!() };
@@ -95,19 +95,19 @@ async fn empty_partition_during_append(group: Group) {
     assert_eq!(got[0].transaction_id, "three");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn message_appended_while_retention_empties_the_partition_has_a_hint() {
     empty_partition_during_append(Group::HasCursor).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn message_appended_while_retention_empties_the_partition_has_a_hint_for_a_new_group() {
     empty_partition_during_append(Group::New).await;
 }
 
 // A pop reads several hints before it follows the first one. Meanwhile, another pop can move a hint that the first pop
 // has already read.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
     let (_, s) = sessions(4).await;
     let [observer, holder, slow, fast] = s.as_slice() else { unreachable!() };

@@ -137,12 +137,12 @@ async fn settle_during_append(append: (&str, &str)) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn settling_the_last_message_during_a_push_batch_hides_no_message() {
     settle_during_append(APPEND[0]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn settling_the_last_message_during_a_flush_hides_no_message() {
     settle_during_append(APPEND[1]).await;
 }

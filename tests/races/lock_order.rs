@@ -97,7 +97,7 @@ async fn lease_two_queues() -> LeaseOfTwoQueues {
     LeaseOfTwoQueues { sessions, values }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn calls_that_lock_cursors_of_several_queues_do_not_deadlock() {
     let LeaseOfTwoQueues { sessions, values } = lease_two_queues().await;
     let call = |sql: &str| values.iter().fold(sql.to_owned(), |sql, (name, value)| sql.replace(name, value));
@@ -105,7 +105,7 @@ async fn calls_that_lock_cursors_of_several_queues_do_not_deadlock() {
 }
 
 // `queen.transaction` sorts its groups by name, so `queen.ack_many_json` and `queen.renew_leases` must do the same.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn requests_of_several_groups_do_not_deadlock() {
     let sessions = sessions(4).await;
     let db = &sessions[0];
@@ -140,7 +140,7 @@ fn renew_in_both_orders(mut leases: Vec<String>) -> [String; 2] {
     [first, renew(&leases)]
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn renewing_several_leases_does_not_deadlock() {
     let sessions = sessions(4).await;
     let db = &sessions[0];
@@ -203,7 +203,7 @@ async fn calls_for_ordered_and_parallel_partitions(db: &Session) -> Vec<String> 
 }
 
 /// Stops each call at each row that it locks, and checks that the call has not locked a later row yet.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn calls_lock_cursors_then_deliveries_then_partitions() {
     let sessions = sessions(3).await;
     let [observer, holder, caller] = sessions.as_slice() else { panic!("three sessions") };
@@ -239,7 +239,7 @@ async fn calls_lock_cursors_then_deliveries_then_partitions() {
 
 /// A call waits for a delivery that another transaction replaces. A third transaction may lock the replacement first,
 /// so the call must not lock later deliveries before it has the replacement.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn calls_lock_the_replacement_of_a_delivery_before_later_deliveries() {
     let sessions = sessions(4).await;
     let [observer, holder, renewer, caller] = sessions.as_slice() else { panic!("four sessions") };
@@ -264,7 +264,7 @@ async fn calls_lock_the_replacement_of_a_delivery_before_later_deliveries() {
 }
 
 /// A queue is dropped and created again while pushes to it and another queue wait for a partition of the other one.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pushes_to_several_queues_do_not_deadlock_when_one_of_them_is_dropped() {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
@@ -294,7 +294,7 @@ async fn pushes_to_several_queues_do_not_deadlock_when_one_of_them_is_dropped() 
 
 /// The session that files the message has already inserted an index entry when it looks for an older record. The
 /// session that discards records changes one after the other. If each waited for the other, they would deadlock.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn filing_a_dead_letter_again_does_not_wait_for_its_discard() {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
@@ -315,7 +315,7 @@ async fn filing_a_dead_letter_again_does_not_wait_for_its_discard() {
 
 /// A pop from an unknown queue locks its name until the end of the transaction. A push to that queue and another one
 /// must not wait for the name while it has locked a partition.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_that_creates_a_queue_does_not_deadlock_with_a_push_to_it() {
     let s = sessions(4).await;
     let [popper, pusher, holder, observer] = s.as_slice() else { panic!("four sessions") };

@@ -65,22 +65,22 @@ async fn check_nothing_waits_for(begin: &str, meanwhile: &str) {
 
 const PUSH: &str = "SELECT queen.push('orders', '\"held\"', transaction_id => 'held')";
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn open_transaction_with_a_push_blocks_no_other_session() {
     check_nothing_waits_for("BEGIN", PUSH).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn open_savepoint_with_a_push_blocks_no_other_session() {
     check_nothing_waits_for("BEGIN", &format!("SAVEPOINT s; {PUSH}")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn open_repeatable_read_transaction_with_a_push_blocks_no_other_session() {
     check_nothing_waits_for("BEGIN ISOLATION LEVEL REPEATABLE READ", PUSH).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn open_serializable_transaction_with_a_push_blocks_no_other_session() {
     check_nothing_waits_for("BEGIN ISOLATION LEVEL SERIALIZABLE", PUSH).await;
 }
@@ -101,7 +101,7 @@ async fn segments(session: &Session, queue: &str) -> Vec<(String, i64, i64)> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn row_trigger_of_a_large_insert_writes_one_segment_per_partition() {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
@@ -133,7 +133,7 @@ async fn row_trigger_of_a_large_insert_writes_one_segment_per_partition() {
     assert_eq!(segments(&a, "lines").await, expected);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn open_transaction_that_has_used_an_ended_lease_does_not_block_the_partition() {
     let s = crate::first_contact::sessions(2).await;
     s[0].append("q", "p", &["a", "b"]).await;

@@ -33,7 +33,7 @@ async fn push_that_waits_for_a_new_partition_is_encrypted_if_configured_meanwhil
 }
 
 /// The consumer has received messages in any order, so the partition must not become ordered when it commits.
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn queue_stays_parallel_while_a_transaction_has_received_its_first_messages() {
     let s = sessions(2).await;
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
@@ -145,7 +145,7 @@ async fn waiting_push_is_encrypted_if_configured_meanwhile() {
 
 /// Regression: the pop took over the lease, which its consumer could not find until the pop had committed. So the
 /// acknowledgment was refused, and the messages were delivered twice.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn lease_from_before_a_switch_to_parallel_is_usable_while_another_pop_is_uncommitted() {
     let calls = [
         "SELECT queen.ack_lease('{lease}')",
@@ -165,7 +165,7 @@ async fn lease_from_before_a_switch_to_parallel_is_usable_while_another_pop_is_u
 }
 
 /// Regression: the pop used the group's cursor for ordered pops, and delivered a message that another consumer had.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn pop_that_began_before_a_switch_to_parallel_gets_no_leased_message() {
     for has_cursor in [false, true] {
         let s = sessions(3).await;
@@ -188,7 +188,7 @@ async fn pop_that_began_before_a_switch_to_parallel_gets_no_leased_message() {
 
 /// Regression: the push found no cursor for ordered pops. So it wrote no delivery hint, and it counted the settled
 /// message with the same transaction id as waiting.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn push_that_began_before_a_switch_to_parallel_is_delivered() {
     for arguments in ["transaction_id => NULL", "transaction_id => 'old', unique_until => 'settled'"] {
         let s = sessions(3).await;
@@ -206,7 +206,7 @@ async fn push_that_began_before_a_switch_to_parallel_is_delivered() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn seek_that_waits_for_a_rolled_back_switch_to_parallel_leaves_the_partition_ordered() {
     let s = sessions(3).await;
     s[0].pop("'q', 'g'").await;
@@ -221,7 +221,7 @@ async fn seek_that_waits_for_a_rolled_back_switch_to_parallel_leaves_the_partiti
     assert_eq!(s[0].pop("'q', 'g'").await.len(), 0, "the partition is leased");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn group_that_pops_while_parallel_is_being_turned_off_gets_each_message_once() {
     let s = sessions(2).await;
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;

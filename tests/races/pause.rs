@@ -49,8 +49,7 @@ async fn wait_for_a_paused_group_is_ended_by_resume_and_not_by_a_push() {
     }
     s[0].append("q", "Default", &["a"]).await;
     // The push ends the wait of a group that is not paused, while the first one still waits.
-    s[2].pop("'q', 'h', subscription_mode => 'all'").await;
-    s[2].run("SELECT queen.release(lease_id) FROM queen.cursor WHERE lease_id IS NOT NULL").await;
+    s[2].run("SELECT queen.release(lease_id) FROM queen.pop('q', 'h', subscription_mode => 'all')").await;
     assert_eq!(s[2].one("CALL queen.wait('q', 'h', 40000)").await, "t");
     assert!(!waiter.is_finished());
     s[0].run("SELECT queen.resume_group('q', 'g')").await;

@@ -6,7 +6,7 @@ use queen_tests::shared_cluster;
 
 /// `ALTER INDEX … SET TABLESPACE` locks the index, but not its table. Without a lock on the index, a session would go
 /// on writing to the old file, which is then deleted. Messages would be lost, and others would get the same offset.
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn index_cannot_be_moved_while_a_session_writes_to_it() {
     let s = sessions(3).await;
     let [holder, writer, admin] = s.as_slice() else { panic!("three sessions") };

@@ -26,14 +26,14 @@ async fn verify_stopped_at(table: &str, prepare: &[&str], traffic: &[&str]) -> S
 const PUSH: &str = r#"SELECT queen.push_batch('[{"queue": "q", "payload": 0}]')"#;
 const POP: &str = "SELECT queen.pop('q', 'g', 10, auto_ack => true, subscription_mode => 'all')";
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn cursor_that_advances_to_new_messages_is_not_reported() {
     assert_eq!(verify_stopped_at("cursor", &[PUSH, POP], &[PUSH, POP]).await, "");
     // A cursor that is really past the end is reported.
     assert_ne!(verify_stopped_at("cursor", &[PUSH, POP], &["UPDATE queen.cursor SET committed = 1"]).await, "");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn lease_of_new_messages_is_not_reported() {
     let lease = "SELECT queen.pop('q', 'g', 10)";
     assert_eq!(verify_stopped_at("cursor", &[PUSH, POP], &[PUSH, lease]).await, "");

@@ -28,7 +28,7 @@ pub async fn wait_until_asleep(observer: &Session, pid: i32) {
     observer.wait_for(&format!("SELECT wait_event_type = 'Extension' FROM pg_stat_activity WHERE pid = {pid}")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn commit_wakes_a_consumer_for_each_message_long_before_its_timeout() {
     let s = sessions(4).await;
     let (first, second) = (s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT)));
@@ -42,7 +42,7 @@ async fn commit_wakes_a_consumer_for_each_message_long_before_its_timeout() {
     assert!(begun.elapsed() < LONG_TIMEOUT / 4, "{:?} from the commit to the results", begun.elapsed());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn wait_any_returns_when_one_of_its_queues_gets_a_message() {
     let s = sessions(2).await;
     let wait =
@@ -66,7 +66,7 @@ async fn wait_any_returns_when_one_of_its_queues_gets_a_message() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn wait_any_notices_new_queues() {
     let s = sessions(2).await;
     let waiter = s[1].start(&format!("CALL queen.wait_any('{{q,new}}', 'g', {})", LONG_TIMEOUT.as_millis()));
@@ -75,7 +75,7 @@ async fn wait_any_notices_new_queues() {
     assert_eq!(waiter.result().await, vec![vec![Some("{new}".to_owned())]]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn uncommitted_and_rolled_back_pushes_wake_no_waiter() {
     let s = sessions(3).await;
     s[1].run("BEGIN; SELECT queen.push('q', '{}')").await;
@@ -85,7 +85,7 @@ async fn uncommitted_and_rolled_back_pushes_wake_no_waiter() {
     assert_eq!(waiter.result().await, vec![vec![Some("f".to_owned())]]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn wait_without_messages_returns_false_after_its_timeout() {
     let s = sessions(1).await;
     let timeout = Duration::from_millis(300);
@@ -109,7 +109,7 @@ async fn wait_with_a_timeout_of_zero_sees_the_rest_of_a_parallel_partition() {
     assert_eq!(s[0].one(&call(Duration::ZERO)).await, "f");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn waiter_claims_no_message_and_holds_no_snapshot_and_no_lock() {
     let s = sessions(3).await;
     let waiter = s[1].start(&call(LONG_TIMEOUT));
@@ -129,7 +129,7 @@ async fn waiter_claims_no_message_and_holds_no_snapshot_and_no_lock() {
     assert_eq!(s[2].pop("'q', 'g'").await.len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn released_lease_wakes_a_waiter() {
     let s = sessions(3).await;
     s[0].append("q", "Default", &["new"]).await;
@@ -190,7 +190,7 @@ async fn consumer_that_finds_a_message_after_its_sleep_wakes_another_one() {
     panic!("from the result of the first consumer to that of the second: {took:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn waiter_can_be_cancelled_and_its_session_stays_usable() {
     let s = sessions(2).await;
     let waiter = s[1].start(&call(LONG_TIMEOUT));
@@ -202,7 +202,7 @@ async fn waiter_can_be_cancelled_and_its_session_stays_usable() {
     assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn waiter_reads_options_that_are_stored_in_the_toast_table() {
     let s = sessions(1).await;
     // These options cannot be compressed, and are too long for the row.
@@ -218,7 +218,7 @@ async fn waiter_reads_options_that_are_stored_in_the_toast_table() {
     assert_eq!(s[0].one(&call(Duration::from_millis(1200))).await, "f");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn wait_inside_a_transaction_block_is_rejected() {
     let s = sessions(1).await;
     s[0].run("BEGIN").await;
@@ -234,7 +234,7 @@ async fn wait_inside_a_transaction_block_is_rejected() {
 
 // The group has not read the messages that retention removes, so their delivery hint looks valid. The pop that finds
 // the partition empty must delete the hint.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn partition_emptied_by_retention_is_not_ready_after_a_pop() {
     for read in [0, 1] {
         let s = sessions(1).await;
@@ -267,7 +267,7 @@ fn count_sleeps(pid: i32) -> u64 {
 }
 
 // If each commit woke all consumers of a group, nine of ten would look for a message that the tenth has received.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn commit_of_one_message_wakes_one_consumer_of_each_group() {
     let s = sessions(9).await;
     // The woken consumers go on waiting, because no message can be delivered yet.
@@ -291,7 +291,7 @@ async fn commit_of_one_message_wakes_one_consumer_of_each_group() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn acknowledgment_of_an_ordered_partition_wakes_one_consumer_of_each_group() {
     let s = sessions(9).await;
     let acks = 400;
@@ -347,33 +347,30 @@ async fn slot_of_a_terminated_waiter_is_not_woken() {
 }
 
 // A waiter that is not woken sleeps for up to a second, even if the retry is due earlier.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn failure_with_a_delay_wakes_all_waiters() {
-    for parallel in ["none", "all"] {
-        let s = sessions(3).await;
-        s[0].run(&format!(r#"SELECT queen.configure('q', '{{"parallel": "{parallel}"}}')"#)).await;
-        s[0].run("SELECT queen.push('q', '{}', n::text) FROM generate_series(1, 50) n").await;
-        let messages = s[0].pop("'q', 'g', batch => 50, max_partitions => 0, lease_seconds => 600").await;
-        // `wait` returns at once if many leased partitions have a due delivery hint, so let a pop postpone the hints.
-        assert!(s[0].pop("'q', 'g'").await.is_empty());
-        let waiting = [s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT))];
-        let begun = Instant::now();
-        for message in &messages {
-            wait_until_asleep(&s[0], s[1].pid).await;
-            wait_until_asleep(&s[0], s[2].pid).await;
-            let (lease, id) = (message.lease.as_ref().expect("a lease"), &message.transaction_id);
-            let sleeps = [s[1].pid, s[2].pid].map(|pid| (pid, count_sleeps(pid)));
-            s[0].run(&format!("SELECT queen.nack('{lease}', '{id}', 'no', delay => '1 hour')")).await;
-            while sleeps.iter().any(|&(pid, before)| count_sleeps(pid) == before) && !waiting[0].is_finished() {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-            // A waiter also wakes up by itself, once per second.
-            assert!(2 * begun.elapsed().as_secs() < messages.len() as u64, "{parallel}: the timeout woke a waiter");
+    let s = sessions(3).await;
+    s[0].run("SELECT queen.push('q', '{}', n::text) FROM generate_series(1, 50) n").await;
+    let messages = s[0].pop("'q', 'g', batch => 50, max_partitions => 0, lease_seconds => 600").await;
+    // `wait` returns at once if many leased partitions have a due delivery hint, so let a pop postpone the hints.
+    assert!(s[0].pop("'q', 'g'").await.is_empty());
+    let waiting = [s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT))];
+    let begun = Instant::now();
+    for message in &messages {
+        wait_until_asleep(&s[0], s[1].pid).await;
+        wait_until_asleep(&s[0], s[2].pid).await;
+        let (lease, id) = (message.lease.as_ref().expect("a lease"), &message.transaction_id);
+        let sleeps = [s[1].pid, s[2].pid].map(|pid| (pid, count_sleeps(pid)));
+        s[0].run(&format!("SELECT queen.nack('{lease}', '{id}', 'no', delay => '1 hour')")).await;
+        while sleeps.iter().any(|&(pid, before)| count_sleeps(pid) == before) && !waiting[0].is_finished() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        s[0].append("q", "Default", &["a", "b"]).await;
-        for waiter in waiting {
-            waiter.result().await;
-        }
+        // A waiter also wakes up by itself, once per second.
+        assert!(2 * begun.elapsed().as_secs() < messages.len() as u64, "the timeout woke a waiter");
+    }
+    s[0].append("q", "Default", &["a", "b"]).await;
+    for waiter in waiting {
+        waiter.result().await;
     }
 }
 
@@ -396,7 +393,7 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
     assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn partition_that_becomes_parallel_is_ready_when_its_ordered_lease_has_ended() {
     let s = sessions(2).await;
     s[0].append("q", "x", &["a", "b"]).await;

@@ -3,7 +3,7 @@
 use crate::{database, rows, try_rows};
 use queen_tests::shared_cluster;
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_consumer_without_the_lease_cannot_file_dead_letters_of_another_group() {
     let (db, admin) = database().await;
     rows(&admin, "SELECT queen.push('shop', to_jsonb(n), transaction_id => 'm' || n) FROM generate_series(1, 5) n")

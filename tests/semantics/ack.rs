@@ -1,6 +1,7 @@
 //! The effect of each acknowledgment on cursor, lease and retry count.
 
 use crate::support::{ALREADY_COMMITTED, Batch, Db, INVALID_LEASE, NO_LEASE, UNRESOLVABLE};
+use queen_tests::by_engine;
 
 const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
@@ -12,7 +13,7 @@ async fn leased(db: &Db) -> Batch {
     batch
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_ack_with_another_lease_id_changes_nothing() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -22,12 +23,12 @@ async fn an_ack_with_another_lease_id_changes_nothing() {
         assert_eq!(verdict, INVALID_LEASE, "{status}");
     }
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t");
-    assert_eq!(db.ack(&batch, "d", "completed").await, "ok released", "the lease is still valid");
+    assert_eq!(db.ack_through(&batch, "d", "completed").await, "ok released", "the lease is still valid");
     // Repeating an ack is a noop only while its lease exists.
     assert_eq!(db.ack(&batch, "d", "completed").await, INVALID_LEASE);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_expired_lease_is_refused_even_before_the_next_pop() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -38,7 +39,7 @@ async fn an_expired_lease_is_refused_even_before_the_next_pop() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_a_lease_id_a_leased_message_can_only_be_completed() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -49,11 +50,11 @@ async fn without_a_lease_id_a_leased_message_can_only_be_completed() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t");
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0");
     assert_eq!(db.ack_without_lease(&batch, "b", "completed").await, "ok");
-    assert_eq!(db.cursor("q", QUEUE_MODE).await, "1|0|t", "the lease still exists");
-    assert_eq!(db.ack(&batch, "d", "completed").await, "ok released");
+    assert_eq!(db.cursor("q", QUEUE_MODE).await, by_engine("1|0|t", "-1|0|t"), "the lease still exists");
+    assert_eq!(db.ack_through(&batch, "d", "completed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn without_a_lease_id_a_completion_never_skips_a_failure_of_the_same_call() {
     let db = Db::new().await;
     let mut batch = leased(&db).await;
@@ -63,7 +64,7 @@ async fn without_a_lease_id_a_completion_never_skips_a_failure_of_the_same_call(
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "0|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_failure_without_a_lease_id_does_not_change_an_expired_lease() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -77,7 +78,7 @@ async fn a_failure_without_a_lease_id_does_not_change_an_expired_lease() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn without_a_lease_failures_are_refused_and_any_stored_message_can_be_completed() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -91,11 +92,11 @@ async fn without_a_lease_failures_are_refused_and_any_stored_message_can_be_comp
     assert_eq!(db.pop("'q', batch => 9").await.ids, "f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn below_the_cursor_a_completion_is_a_noop_and_a_failure_an_error() {
     let db = Db::new().await;
     let batch = leased(&db).await;
-    assert_eq!(db.ack(&batch, "b", "completed").await, "ok");
+    assert_eq!(db.ack_through(&batch, "b", "completed").await, "ok");
     assert_eq!(db.ack(&batch, "a", "completed").await, "ok noop");
     assert_eq!(db.ack_without_lease(&batch, "b", "success").await, "ok noop");
     for status in ["failed", "retry", "dlq"] {
@@ -104,7 +105,7 @@ async fn below_the_cursor_a_completion_is_a_noop_and_a_failure_an_error() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_ack_of_a_message_outside_the_lease_is_unresolvable() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -118,7 +119,7 @@ async fn an_ack_of_a_message_outside_the_lease_is_unresolvable() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn acks_for_unknown_groups_and_partitions_are_refused() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -135,7 +136,7 @@ async fn acks_for_unknown_groups_and_partitions_are_refused() {
     assert_eq!(db.ack_without_lease(&subscribed, "a", "completed").await, "no: consumer not found");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_repeated_transaction_id_means_its_first_message_in_the_lease() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -143,7 +144,7 @@ async fn a_repeated_transaction_id_means_its_first_message_in_the_lease() {
         db.push("q", ids).await;
     }
     let first = db.pop("'q', batch => 2").await;
-    assert_eq!(db.ack(&first, "b", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&first, "b", "completed").await, "ok released");
     // Message a exists once below the cursor and twice in the lease. The ack means the first one in the lease.
     let batch = db.pop("'q', batch => 3").await;
     assert_eq!(batch.ids, "a c a");
@@ -153,7 +154,7 @@ async fn a_repeated_transaction_id_means_its_first_message_in_the_lease() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "4|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn completing_a_message_completes_those_before_it() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -162,7 +163,7 @@ async fn completing_a_message_completes_those_before_it() {
     assert_eq!(db.ack(&batch, "d", "completed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn the_first_failure_decides_and_later_messages_are_redelivered() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -173,7 +174,7 @@ async fn the_first_failure_decides_and_later_messages_are_redelivered() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_worst_of_several_statuses_for_one_message_counts() {
     for (statuses, cursor) in [
         (["retry", "failed"], "-1|1|f"),
@@ -184,7 +185,9 @@ async fn the_worst_of_several_statuses_for_one_message_counts() {
         (["failed", "completed"], "-1|1|f"),
     ] {
         let db = Db::new().await;
-        let batch = leased(&db).await;
+        // In a parallel partition, other messages would keep the lease.
+        db.push("q", by_engine("a b c d", "a")).await;
+        let batch = db.pop("'q', batch => 4").await;
         let items: Vec<(&str, &str)> = statuses.iter().map(|s| ("a", *s)).collect();
         let verdicts = db.ack_all(&batch, &items).await;
         let verdict = if cursor.starts_with('0') { "ok released dlq" } else { "ok released" };
@@ -193,7 +196,7 @@ async fn the_worst_of_several_statuses_for_one_message_counts() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn groups_have_their_own_cursors_leases_and_retry_counts() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -201,17 +204,17 @@ async fn groups_have_their_own_cursors_leases_and_retry_counts() {
     let one = db.pop("'q', 'one', batch => 2, subscription_mode => 'all'").await;
     let two = db.pop("'q', 'two', batch => 2, subscription_mode => 'all'").await;
     assert_eq!((one.ids.as_str(), two.ids.as_str()), ("a b", "a b"));
-    assert_eq!(db.ack(&one, "a", "failed").await, "ok released");
+    assert_eq!(db.ack(&one, "a", "failed").await, by_engine("ok released", "ok"));
     assert_eq!(db.cursor("q", "two").await, "-1|0|t");
-    assert_eq!(db.ack(&two, "b", "completed").await, "ok released");
-    assert_eq!(db.cursor("q", "one").await, "-1|1|f");
+    assert_eq!(db.ack_through(&two, "b", "completed").await, "ok released");
+    assert_eq!(db.cursor("q", "one").await, by_engine("-1|1|f", "-1|1|t"));
     // A group cannot use the lease of another group.
     let one = db.pop("'q', 'one', batch => 2").await;
     let mixed = Batch { group: "two".to_owned(), ..one };
     assert_eq!(db.ack(&mixed, "a", "completed").await, INVALID_LEASE);
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_failure_in_one_partition_does_not_release_the_others_of_the_lease() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -226,7 +229,7 @@ async fn a_failure_in_one_partition_does_not_release_the_others_of_the_lease() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_unknown_status_is_refused_in_sql_and_counts_as_a_failure_over_http() {
     let db = Db::new().await;
     let batch = leased(&db).await;
@@ -249,10 +252,10 @@ async fn an_unknown_status_is_refused_in_sql_and_counts_as_a_failure_over_http()
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t", "no failure was counted");
     let response = db.rows(&format!("SELECT queen.ack_batch_json('{}', '{QUEUE_MODE}')", item("complete"))).await;
     assert!(response.contains(r#""success":true"#), "{response}");
-    assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|1|f");
+    assert_eq!(db.cursor("q", QUEUE_MODE).await, by_engine("-1|1|f", "-1|1|t"));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn an_ack_returns_how_many_messages_it_settled() {
     let db = Db::new().await;
     db.push("q", "a b c d e").await;
@@ -271,7 +274,7 @@ async fn an_ack_returns_how_many_messages_it_settled() {
     assert_eq!(db.rows(&nack("g", "dlq")).await, "2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
     let db = Db::new().await;
     db.push("q", "a b c").await;

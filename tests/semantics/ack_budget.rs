@@ -1,6 +1,7 @@
 //! The retry limit: which failures count, and what happens to the message when it is reached.
 
 use crate::support::{Batch, Db};
+use queen_tests::by_engine;
 
 const QUEUE_MODE: &str = "__QUEUE_MODE__";
 
@@ -10,7 +11,7 @@ async fn leased(db: &Db) -> Batch {
     db.pop("'q', batch => 4").await
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_failed_message_is_redelivered_until_its_retries_are_used_up() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -29,16 +30,16 @@ async fn a_failed_message_is_redelivered_until_its_retries_are_used_up() {
     assert_eq!(db.pop("'q', batch => 2").await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn with_a_retry_limit_of_zero_the_first_failure_is_final() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
     let batch = leased(&db).await;
-    assert_eq!(db.ack(&batch, "a", "failed").await, "ok released dlq");
+    assert_eq!(db.ack(&batch, "a", "failed").await, by_engine("ok released dlq", "ok dlq"));
     assert_eq!(db.rows("SELECT retry_count FROM queen.dlq()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_completed_before_a_failure_are_not_redelivered() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -49,7 +50,7 @@ async fn messages_completed_before_a_failure_are_not_redelivered() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_failure_alone_redelivers_the_messages_before_it() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -58,7 +59,7 @@ async fn a_failure_alone_redelivers_the_messages_before_it() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "a b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_final_failure_completes_the_messages_before_it() {
     // The status `dlq`, no retries left, and no retries left without dead letters.
     for (options, status, verdict) in [
@@ -79,7 +80,7 @@ async fn a_final_failure_completes_the_messages_before_it() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn failed_messages_are_filed_if_either_option_is_on_and_status_dlq_always_files() {
     for (queue, dlq, after, files) in
         [("q1", true, true, true), ("q2", true, false, true), ("q3", false, true, true), ("q4", false, false, false)]
@@ -93,7 +94,9 @@ async fn failed_messages_are_filed_if_either_option_is_on_and_status_dlq_always_
         db.push(queue, "a b").await;
         let batch = db.pop(&format!("'{queue}', batch => 2")).await;
         let expected = if files { "ok released dlq" } else { "ok released dropped" };
+        let expected = by_engine(expected.to_owned(), expected.replace(" released", ""));
         assert_eq!(db.ack(&batch, "a", "failed").await, expected, "{queue}");
+        db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
         let batch = db.pop(&format!("'{queue}', batch => 2")).await;
         assert_eq!(batch.ids, "b");
         assert_eq!(db.ack(&batch, "b", "dlq").await, "ok released dlq");
@@ -102,20 +105,20 @@ async fn failed_messages_are_filed_if_either_option_is_on_and_status_dlq_always_
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_status_retry_uses_up_no_retries() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 1}"#).await;
     db.push("q", "a").await;
     for attempt in 1..=10 {
         let batch = db.pop("'q'").await;
-        assert_eq!((batch.ids.as_str(), batch.attempt), ("a", attempt));
+        assert_eq!((batch.ids.as_str(), batch.attempt), ("a", by_engine(attempt, 1)));
         assert_eq!(db.ack(&batch, "a", "retry").await, "ok released");
     }
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn expiry_release_renewal_and_status_retry_do_not_change_the_retry_count() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -129,10 +132,10 @@ async fn expiry_release_renewal_and_status_retry_do_not_change_the_retry_count()
     let batch = db.pop("'q'").await;
     assert_eq!(db.ack(&batch, "a", "retry").await, "ok released");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|1|f");
-    assert_eq!(db.pop("'q'").await.attempt, 5);
+    assert_eq!(db.pop("'q'").await.attempt, by_engine(5, 4));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count() {
     for (method, sql) in [
         ("with the lease", "SELECT queen.ack('<P>', 'b', lease_id => '<L>')"),
@@ -161,7 +164,7 @@ async fn completing_the_last_message_ends_the_lease_and_resets_the_retry_count()
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_partial_completion_keeps_the_lease_and_the_retry_count() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -173,7 +176,7 @@ async fn a_partial_completion_keeps_the_lease_and_the_retry_count() {
     assert_eq!(db.pop("'q', batch => 4").await.ids, "", "still leased");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn each_status_changes_cursor_and_retry_count_as_documented() {
     for (status, expected, cursor) in [
         ("'completed'", "ok released", "0|0|f"),
@@ -201,17 +204,17 @@ async fn each_status_changes_cursor_and_retry_count_as_documented() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rolled_back_ack_has_no_effect() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
     let batch = leased(&db).await;
     for status in ["completed", "failed", "retry", "dlq"] {
         db.run("BEGIN").await;
-        assert!(db.ack(&batch, "d", status).await.starts_with("ok released"));
+        assert!(db.ack_through(&batch, "d", status).await.starts_with("ok released"));
         db.run("ROLLBACK").await;
         assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t", "{status}");
     }
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0");
-    assert_eq!(db.ack(&batch, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&batch, "d", "completed").await, "ok released");
 }

@@ -1,6 +1,7 @@
 //! All functions that acknowledge messages have the same effect.
 
 use crate::support::{Batch, Db, INVALID_LEASE, ack_items, quote, verdict_columns};
+use queen_tests::by_engine;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum AckFunction {
@@ -113,7 +114,7 @@ async fn acknowledge(db: &Db, function: AckFunction, batch: &Batch, items: &[(&s
 const TEN_IDS: &str = "m1 m2 m3 m4 m5 m6 m7 m8 m9 m10";
 const LAST_SEVEN_IDS: &str = "m4 m5 m6 m7 m8 m9 m10";
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_not_acknowledged_before_the_lease_expires_are_redelivered_in_order() {
     for function in ACK_FUNCTIONS {
         let db = Db::new().await;
@@ -135,7 +136,7 @@ async fn messages_not_acknowledged_before_the_lease_expires_are_redelivered_in_o
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn items_in_any_order_complete_messages_of_several_segments() {
     for function in ACK_FUNCTIONS {
         let db = Db::new().await;
@@ -146,22 +147,22 @@ async fn items_in_any_order_complete_messages_of_several_segments() {
         let three = [("m3", "completed"), ("m1", "completed"), ("m2", "completed")];
         assert!(acknowledge(&db, function, &batch, &three).await.starts_with("ok"), "{function:?}");
         db.expire_leases().await;
-        assert_eq!(db.pop("'q', 'g', batch => 10").await.ids, LAST_SEVEN_IDS, "{function:?}");
+        assert_eq!(db.pop_all("'q', 'g', batch => 10").await, LAST_SEVEN_IDS, "{function:?}");
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn ack_lease_completes_the_rest_after_a_partial_ack() {
     let db = Db::new().await;
     db.push("q", TEN_IDS).await;
     let batch = db.pop("'q', batch => 10").await;
-    assert_eq!(db.ack(&batch, "m3", "completed").await, "ok");
+    assert_eq!(db.ack_through(&batch, "m3", "completed").await, "ok");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "7");
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "0");
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "9|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_refuses_an_expired_lease() {
     for function in ACK_FUNCTIONS {
         if function == AckFunction::AckWithoutLease {
@@ -177,18 +178,18 @@ async fn every_function_refuses_an_expired_lease() {
             assert!(verdict.contains("invalid or expired lease"), "{function:?} {status}: {verdict}");
         }
         assert_eq!(db.cursor("q", "g").await, "-1|0|t", "{function:?}");
-        assert_eq!(db.ack(&new, "m10", "completed").await, "ok released", "{function:?}");
+        assert_eq!(db.ack(&new, by_engine("m10", "m1"), "completed").await, "ok released", "{function:?}");
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_counts_retries_and_files_dead_letters_alike() {
     // Failures are only accepted with a lease id.
     for function in ACK_FUNCTIONS.into_iter().filter(|function| *function != AckFunction::AckWithoutLease) {
         let db = Db::new().await;
         db.retry_at_once("q").await;
         db.configure("q", r#"{"retryLimit": 1}"#).await;
-        db.push("q", "a b").await;
+        db.push("q", by_engine("a b", "a")).await;
         let pop = async || db.pop("'q', 'g', batch => 2, subscription_mode => 'all'").await;
         acknowledge(&db, function, &pop().await, &[("a", "retry")]).await;
         assert_eq!(db.cursor("q", "g").await, "-1|0|f", "{function:?}");
@@ -197,6 +198,7 @@ async fn every_function_counts_retries_and_files_dead_letters_alike() {
         let verdict = acknowledge(&db, function, &pop().await, &[("a", "failed")]).await;
         assert!(verdict.ends_with("dlq"), "{function:?} {verdict}");
         assert_eq!(db.cursor("q", "g").await, "0|0|f", "{function:?}");
+        db.push_if_parallel("q", "b").await;
         let verdict = acknowledge(&db, function, &pop().await, &[("b", "dlq")]).await;
         assert!(verdict.ends_with("dlq"), "{function:?} {verdict}");
         let filed = db.rows("SELECT transaction_id, retry_count, consumer_group FROM queen.dlq() ORDER BY 1").await;
@@ -205,7 +207,7 @@ async fn every_function_counts_retries_and_files_dead_letters_alike() {
 }
 
 /// Regression: after retention had removed the first messages of a leased batch, acks did not find the remaining ones.
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_can_be_acknowledged_after_retention_removed_others_of_their_batch() {
     for function in ACK_FUNCTIONS {
         let db = Db::new().await;
@@ -227,7 +229,7 @@ async fn messages_can_be_acknowledged_after_retention_removed_others_of_their_ba
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_without_a_transaction_id_are_acknowledged_by_their_message_id() {
     for function in ACK_FUNCTIONS {
         let db = Db::new().await;
@@ -236,7 +238,7 @@ async fn messages_without_a_transaction_id_are_acknowledged_by_their_message_id(
         let batch = db.pop("'q', 'g', batch => 9, subscription_mode => 'all'").await;
         let ids: Vec<&str> = batch.ids.split(' ').collect();
         acknowledge(&db, function, &batch, &[(ids[1], "completed")]).await;
-        assert_eq!(db.cursor("q", "g").await, "1|0|t", "{function:?}");
+        assert_eq!(db.cursor("q", "g").await, by_engine("1|0|t", "-1|0|t"), "{function:?}");
         // Several ids in one call are looked up in another way than a single one.
         let all: Vec<(&str, &str)> = ids.iter().map(|id| (*id, "completed")).collect();
         acknowledge(&db, function, &batch, &all).await;
@@ -244,7 +246,7 @@ async fn messages_without_a_transaction_id_are_acknowledged_by_their_message_id(
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn explicit_and_default_ids_can_be_acknowledged_together() {
     let db = Db::new().await;
     db.run("SELECT count(*) FROM queen.push_many('q', (SELECT array_agg(to_jsonb(n)) FROM generate_series(0, 99) n),
@@ -256,12 +258,12 @@ async fn explicit_and_default_ids_can_be_acknowledged_together() {
     items.push((ids[50], "retry"));
     items.push(("nowhere", "completed"));
     let verdicts = db.ack_all(&batch, &items).await;
-    assert_eq!(verdicts.lines().filter(|l| *l == "ok released").count(), 51);
+    assert_eq!(verdicts.lines().filter(|l| *l == by_engine("ok released", "ok")).count(), 51);
     assert_eq!(verdicts.lines().last(), Some(crate::support::UNRESOLVABLE));
-    assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "49|0|f");
+    assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, by_engine("49|0|f", "49|0|t"));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn ack_batch_settles_each_partition_and_lease_on_its_own() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a b").await;

@@ -2,8 +2,9 @@
 
 use crate::support::Db;
 use queen_core::segment::{EncodeOptions, NewFrame, encode};
+use queen_tests::by_engine;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_lists_the_newest_first_over_all_partitions() {
     let db = Db::new().await;
     for (queue, partition, id) in [("q", "p1", "a"), ("q", "p2", "b"), ("r", "p1", "c"), ("q", "p1", "d")] {
@@ -30,7 +31,7 @@ async fn messages_lists_the_newest_first_over_all_partitions() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_the_default_limit_of_messages_sends_a_notice_if_there_are_more() {
     let db = Db::new().await;
     let ids = |n: i32| (0..n).map(|n| format!("m{n}")).collect::<Vec<_>>().join(" ");
@@ -46,14 +47,15 @@ async fn only_the_default_limit_of_messages_sends_a_notice_if_there_are_more() {
     assert_eq!(count("'more', max_rows => NULL").await, "201");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn skip_and_max_rows_count_only_messages_with_the_wanted_status() {
     let db = Db::new().await;
     db.push("q", "a b c d").await;
     db.push("q", "e f g h").await;
     for id in ["b", "f", "g"] {
         let batch = db.pop("'q', 'g', 8, subscription_mode => 'all'").await;
-        db.ack(&batch, id, "dlq").await;
+        db.ack_through(&batch, id, "dlq").await;
+        db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
     }
     db.pop("'q', 'g', 8, auto_ack => true").await;
     for (arguments, wanted) in [
@@ -72,7 +74,7 @@ async fn skip_and_max_rows_count_only_messages_with_the_wanted_status() {
 }
 
 /// Regression: messages stored exactly at the end of the range were listed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn from_is_inclusive_and_to_is_exclusive() {
     let db = Db::new().await;
     for id in ["a", "b", "c"] {
@@ -95,7 +97,7 @@ async fn from_is_inclusive_and_to_is_exclusive() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_status_of_a_message_depends_on_all_named_groups() {
     let db = Db::new().await;
     db.push("q", "a b c d").await;
@@ -115,7 +117,7 @@ async fn the_status_of_a_message_depends_on_all_named_groups() {
         "a processing, b processing, c processing, d pending",
         "queue mode does not count if there is a named group"
     );
-    db.ack(&named, "b", "dlq").await;
+    db.ack_through(&named, "b", "dlq").await;
     assert_eq!(db.rows(statuses).await, "a completed, b dead_letter, c processing, d pending");
     let other = db.pop("'q', 'h', subscription_mode => 'all'").await;
     db.ack(&other, "a", "completed").await;
@@ -130,7 +132,7 @@ async fn the_status_of_a_message_depends_on_all_named_groups() {
     assert_eq!(db.rows(&format!("SELECT status FROM queen.read('{id}', 0, 2)")).await, "completed\ndead_letter");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn message_returns_the_newest_with_this_transaction_id_or_null() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -146,7 +148,7 @@ async fn message_returns_the_newest_with_this_transaction_id_or_null() {
     assert_eq!(db.rows("SELECT queen.message('0190aaaa-0000-7000-8000-00000000000f', 'a') IS NULL").await, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn read_starts_at_an_offset_and_changes_no_cursor() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -170,7 +172,7 @@ async fn read_starts_at_an_offset_and_changes_no_cursor() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "a b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn reading_works_in_a_read_only_transaction() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -188,7 +190,7 @@ async fn reading_works_in_a_read_only_transaction() {
     db.run("COMMIT").await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn decode_segment_shows_the_frames_of_a_stored_segment() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"a" : 1},"transactionId":"x","headers":{"h":1}},{"queue":"q","payload":null}]')"#).await;
@@ -204,7 +206,7 @@ async fn decode_segment_shows_the_frames_of_a_stored_segment() {
 }
 
 /// The segment has less than 1 MB, but 200 MB uncompressed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn decode_segment_refuses_data_that_is_too_long_uncompressed() {
     let db = Db::new().await;
     let payload = format!("\"{}\"", "x".repeat(200_000_000));
@@ -227,7 +229,7 @@ async fn decode_segment_refuses_data_that_is_too_long_uncompressed() {
     assert!(message.ends_with(" bytes uncompressed, at most 100663296 are decoded"), "{message}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_reports_a_damaged_segment_and_seek_skips_it() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -249,7 +251,7 @@ async fn every_function_reports_a_damaged_segment_and_seek_skips_it() {
     }
     // Messages before the damaged segment are delivered, and a seek moves the group past it.
     let batch = db.pop("'q', batch => 9").await;
-    assert_eq!(db.ack(&batch, "b", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&batch, "b", "completed").await, "ok released");
     let (state, message) = db.error("SELECT * FROM queen.pop('q', partition => 'Default')").await;
     assert_eq!(state, "QN011");
     assert!(message.contains("offset 2"), "{message}");
@@ -257,7 +259,7 @@ async fn every_function_reports_a_damaged_segment_and_seek_skips_it() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn decode_segment_detects_every_changed_byte_and_every_truncation() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"a":"some text to be damaged"},"transactionId":"x"},{"queue":"q","payload":[1,2,3]}]')"#).await;
@@ -278,7 +280,7 @@ async fn decode_segment_detects_every_changed_byte_and_every_truncation() {
     assert_eq!(undetected, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn verify_finds_missing_offsets_wrong_times_and_wrong_cursors() {
     let db = Db::new().await;
     for id in ["a", "b", "c"] {
@@ -308,7 +310,7 @@ async fn verify_finds_missing_offsets_wrong_times_and_wrong_cursors() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_views_count_messages_exactly() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a b c").await;
@@ -325,6 +327,9 @@ async fn the_views_count_messages_exactly() {
         "each partition counts for the group that is furthest behind; slow reads only p1"
     );
     db.ack(&slow, "a", "dlq").await;
+    if by_engine(false, true) {
+        db.run(&format!("SELECT queen.release('{}')", slow.lease)).await;
+    }
     assert_eq!(
         db.rows("SELECT consumer_group, partitions, pending, processing, subscription_mode FROM queen.consumer_groups ORDER BY 1").await,
         "fast|2|0|0|all\nslow|1|2|0|~"
@@ -347,7 +352,7 @@ async fn the_views_count_messages_exactly() {
     assert_eq!(sizes, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn verify_finds_rows_that_an_index_lacks() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -376,7 +381,7 @@ async fn verify_finds_rows_that_an_index_lacks() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn verify_finds_duplicate_segments_and_missing_delivery_hints() {
     let db = Db::new().await;
     db.push("q", "a").await;

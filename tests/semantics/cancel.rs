@@ -16,7 +16,7 @@ async fn cancel(db: &Db, id: &str) -> String {
         .await
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn waiting_messages_can_be_cancelled() {
     let db = queue().await;
     db.push("q", "a b c d e f").await;
@@ -35,7 +35,7 @@ async fn waiting_messages_can_be_cancelled() {
     assert_eq!(db.pop("'q', 'other', subscription_mode => 'all', batch => 9").await.ids, "a b c d e f");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn failed_and_scheduled_messages_can_be_cancelled() {
     let db = queue().await;
     db.push("q", "a").await;
@@ -55,7 +55,7 @@ async fn failed_and_scheduled_messages_can_be_cancelled() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.timers").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_consumer_learns_that_its_message_is_cancelled() {
     let db = queue().await;
     db.push("q", "a b c").await;
@@ -77,7 +77,7 @@ async fn a_consumer_learns_that_its_message_is_cancelled() {
 }
 
 /// Regression: the audit log said that the message was cancelled.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_message_that_an_open_transaction_has_popped_is_not_cancelled() {
     let db = queue().await;
     db.push("q", "a b").await;
@@ -91,7 +91,7 @@ async fn a_message_that_an_open_transaction_has_popped_is_not_cancelled() {
     assert_eq!(db.pop(POP).await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_cancellation_can_be_rolled_back() {
     let db = queue().await;
     db.push("q", "a b c").await;
@@ -101,7 +101,7 @@ async fn a_cancellation_can_be_rolled_back() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "a b c");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_of_ordered_partitions_cannot_be_cancelled() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -117,7 +117,7 @@ async fn messages_of_ordered_partitions_cannot_be_cancelled() {
 }
 
 /// The message is stored much later than its id says, and has a transaction id of its own.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn messages_of_slow_transactions_can_be_cancelled() {
     let db = queue().await;
     db.run("BEGIN").await;

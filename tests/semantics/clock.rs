@@ -8,7 +8,7 @@ async fn set_clock_back(db: &Db, queue: &str) {
     db.age(queue, -3600).await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn future_timestamps_do_not_delay_messages_without_a_configured_delay() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -23,7 +23,7 @@ async fn future_timestamps_do_not_delay_messages_without_a_configured_delay() {
     assert_eq!(db.pop("'q', 'named', 9, 'Default', auto_ack => true").await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_configured_delay_starts_at_the_timestamp_even_in_the_future() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 1}"#).await;
@@ -53,19 +53,19 @@ async fn check_new_group_with_future_timestamps(pop: &str) {
     assert_eq!(db.pop(pop).await.ids, "after");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_group_of_one_partition_gets_only_later_messages_despite_future_timestamps() {
     check_new_group_with_future_timestamps("'q', 'g', 9, 'Default'").await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_group_gets_only_later_messages_despite_future_timestamps() {
     check_new_group_with_future_timestamps("'q', 'g', 9").await;
 }
 
 // Regression: no push created a delivery hint. The one before the subscription did not know the group, and later ones
 // relied on its hint.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_group_gets_messages_pushed_after_the_clock_passed_the_future_timestamps() {
     for pop in ["'q', 'g', 9", "'q', 'g', 9, 'Default'"] {
         let db = Db::new().await;
@@ -81,7 +81,7 @@ async fn a_new_group_gets_messages_pushed_after_the_clock_passed_the_future_time
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_group_starts_at_the_end_of_every_partition_with_future_timestamps() {
     let db = Db::new().await;
     db.run(
@@ -97,7 +97,7 @@ async fn a_new_group_starts_at_the_end_of_every_partition_with_future_timestamps
 
 /// The second segment replaces one that was rolled back, and has the same offset and timestamp. A session that has read
 /// a part of the first segment must not deliver the rest of it.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn rolled_back_messages_are_not_delivered_despite_future_timestamps() {
     let db = Db::new().await;
     db.push("q", "before").await;

@@ -18,7 +18,7 @@ async fn option(db: &Db, arguments: &str, name: &str) -> String {
     db.rows(&format!("SELECT queen.configure({arguments}) ->> '{name}'")).await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_the_first_release_has_a_behaviour_of_its_own() {
     let db = Db::new().await;
     assert_eq!(db.rows(STATE).await, "~");
@@ -35,7 +35,7 @@ async fn only_the_first_release_has_a_behaviour_of_its_own() {
     assert_eq!(db.rows(STATE).await, "0.0.1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn other_sessions_follow_at_the_commit_and_a_rollback_undoes_the_choice() {
     let db = Db::new().await;
     let other = db.session().await;
@@ -50,7 +50,7 @@ async fn other_sessions_follow_at_the_commit_and_a_rollback_undoes_the_choice() 
     assert_eq!(other.rows(STATE).await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_restore_brings_the_choice_to_sessions_that_are_already_open() {
     let dump = shared_cluster().pg_dump(&first_release().await.name, &["--data-only"]);
     for options in [&[][..], &["--disable-triggers"]] {
@@ -65,7 +65,7 @@ async fn a_restore_brings_the_choice_to_sessions_that_are_already_open() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dump_keeps_the_choice() {
     let cluster = shared_cluster();
     for (db, expected) in [(first_release().await, "0.0.1"), (Db::new().await, "current")] {
@@ -90,18 +90,9 @@ async fn an_admin_who_is_bound_to_a_tenant_may_not_choose_for_all() {
     assert_eq!(bound.rows(STATE).await, "~");
 }
 
-/// The shared cluster sets `queen.default_parallel`, so this test needs one where nobody has.
 #[tokio::test]
 async fn new_queues_are_ordered_unless_a_user_chooses_otherwise() {
-    let cluster = queen_tests::Cluster::start();
-    let file = cluster.data().join("postgresql.conf");
-    let settings = std::fs::read_to_string(&file).unwrap();
-    let kept: Vec<&str> = settings.lines().filter(|line| !line.starts_with("queen.default_parallel")).collect();
-    std::fs::write(&file, kept.join("\n")).unwrap();
-    cluster.stop_fast();
-    cluster.restart();
-    let name = cluster.fresh_database().await;
-    let db = Db { client: cluster.client(&name).await, name };
+    let db = Db::new().await;
     assert_eq!(option(&db, "'before'", "parallel").await, "default");
 
     db.run(ON).await;
@@ -122,7 +113,7 @@ async fn new_queues_are_ordered_unless_a_user_chooses_otherwise() {
     assert_eq!(option(&db, "'after'", "parallel").await, "default");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failed_message_comes_again_at_once() {
     let db = Db::new().await;
     assert_eq!(option(&db, "'before'", "retryBackoff").await, "exponential");
@@ -135,7 +126,7 @@ async fn a_failed_message_comes_again_at_once() {
     assert_eq!(option(&db, r#"'q', '{"retryBackoff": "fixed"}'"#, "retryBackoff").await, "fixed");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_retention_period_alone_deletes_nothing() {
     let db = first_release().await;
     for period in ["retentionSeconds", "completedRetentionSeconds"] {
@@ -156,7 +147,7 @@ async fn a_retention_period_alone_deletes_nothing() {
     assert_eq!(option(&db, r#"'q', '{"retentionSeconds": 5}'"#, "retentionEnabled").await, "true");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_emptied_partition_keeps_its_id_and_offsets() {
     for (choice, expected) in [(ON, "t|2"), (OFF, "f|0")] {
         let db = Db::new().await;
@@ -165,7 +156,7 @@ async fn an_emptied_partition_keeps_its_id_and_offsets() {
         db.push_to("q", "p", "a b").await;
         let id = db.partition_id("q", "p").await;
         db.age("q", 1000).await;
-        db.run("SELECT queen.maintain(); SET queen.automatic_maintenance = on").await;
+        db.run("SELECT queen.maintain()").await;
         db.run("UPDATE queen.maintenance_progress SET due_at = '-infinity'").await;
         db.run("CALL queen.run_maintenance(60000)").await;
         db.push_to("q", "p", "c").await;
@@ -176,7 +167,7 @@ async fn an_emptied_partition_keeps_its_id_and_offsets() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_unknown_status_is_a_failure_with_a_warning() {
     let db = first_release().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -202,7 +193,7 @@ async fn an_unknown_status_is_a_failure_with_a_warning() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn null_as_the_limit_of_messages_means_200() {
     let db = first_release().await;
     db.run("SELECT queen.push('q', '1') FROM generate_series(1, 201)").await;
@@ -214,7 +205,7 @@ async fn null_as_the_limit_of_messages_means_200() {
     assert_eq!(db.rows(&count("NULL")).await, "201");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_replay_is_a_duplicate_even_without_a_deduplication_window() {
     let db = first_release().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -226,7 +217,7 @@ async fn a_replay_is_a_duplicate_even_without_a_deduplication_window() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn too_many_deliveries_keep_the_error_text_that_stored_fingerprints_have() {
     for (choice, word) in [(ON, "settled"), (OFF, "acknowledged")] {
         let db = Db::new().await;

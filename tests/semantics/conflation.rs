@@ -1,6 +1,7 @@
 //! Conflation: a group gets only the newest message of each partition. Acknowledging it settles all messages before it.
 
 use crate::support::{Batch, Db, UNRESOLVABLE, ack_items, messages, quote};
+use queen_tests::by_engine;
 use serde_json::{Value, json};
 
 const POP: &str = "'q', 'g', conflation => true, subscription_mode => 'all'";
@@ -38,7 +39,7 @@ async fn leased(ids: &str) -> (Db, Batch) {
     (db, batch)
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_the_newest_message_is_delivered_and_its_ack_settles_the_older_ones() {
     let (db, batch) = leased("a b c").await;
     assert_eq!((batch.ids.as_str(), batch.attempt), ("c", 1));
@@ -58,7 +59,7 @@ async fn only_the_newest_message_is_delivered_and_its_ack_settles_the_older_ones
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_newest_message_of_a_batch_is_its_last() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -70,7 +71,7 @@ async fn the_newest_message_of_a_batch_is_its_last() {
     assert_eq!(ack_json(&db, &batch, &[("c", "completed")]).await[0]["conflated"], 2);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn each_partition_delivers_its_newest_message_and_counts_its_conflated_ones() {
     let db = Db::new().await;
     for (partition, ids) in [("x", "x1 x2 x3"), ("y", "y1"), ("z", "z1 z2")] {
@@ -93,7 +94,7 @@ async fn each_partition_delivers_its_newest_message_and_counts_its_conflated_one
     assert_eq!(counts, [2, 0, 1]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_a_lease_expires_the_newest_message_is_delivered() {
     let (db, batch) = leased("a b").await;
     assert_eq!(batch.ids, "b");
@@ -108,7 +109,7 @@ async fn after_a_lease_expires_the_newest_message_is_delivered() {
     assert_eq!(db.pop(POP).await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_pushed_during_a_lease_are_conflated_after_it() {
     let (db, batch) = leased("a b").await;
     push_each(&db, "q", "c d").await;
@@ -119,7 +120,7 @@ async fn messages_pushed_during_a_lease_are_conflated_after_it() {
     assert_eq!(ack_json(&db, &batch, &[("d", "completed")]).await[0]["conflated"], 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failure_settles_nothing_and_redelivers_the_newest_message() {
     let (db, batch) = leased("a b").await;
     db.retry_at_once("q").await;
@@ -136,7 +137,7 @@ async fn a_failure_settles_nothing_and_redelivers_the_newest_message() {
     assert_eq!(db.pop(POP).await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn filing_the_newest_message_settles_the_older_ones() {
     for (status, limit) in [("dlq", 3), ("failed", 0)] {
         let db = Db::new().await;
@@ -152,7 +153,7 @@ async fn filing_the_newest_message_settles_the_older_ones() {
 }
 
 // The lease covers the superseded messages too, so they can be acknowledged.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn superseded_messages_can_be_acknowledged() {
     let (db, batch) = leased("a b c d").await;
     let response = ack_json(&db, &batch, &[("b", "completed"), ("nope", "completed")]).await;
@@ -169,7 +170,7 @@ async fn superseded_messages_can_be_acknowledged() {
     assert_eq!(db.cursor("q", "g").await, "-1|1|f", "a failure is never skipped by a later success");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_ack_function_accepts_a_conflating_lease() {
     let (db, batch) = leased("a b c").await;
     assert_eq!(db.ack(&batch, "c", "completed").await, "ok released");
@@ -197,7 +198,7 @@ async fn every_ack_function_accepts_a_conflating_lease() {
 }
 
 // Without deduplication, producers may reuse an id for each new value, such as the price of an article.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_repeated_transaction_id_means_the_delivered_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -207,7 +208,7 @@ async fn a_repeated_transaction_id_means_the_delivered_message() {
     assert_eq!(db.cursor("q", "g").await, "3|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_with_default_ids_can_be_acknowledged() {
     let db = Db::new().await;
     for _ in 0..3 {
@@ -221,7 +222,7 @@ async fn messages_with_default_ids_can_be_acknowledged() {
     assert_eq!(ack_json(&db, &batch, &[(ids[2], "completed")]).await[0]["conflated"], 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn delayed_messages_do_not_supersede_older_ones() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 60}"#).await;
@@ -242,7 +243,7 @@ async fn delayed_messages_do_not_supersede_older_ones() {
     assert_eq!(db.pop(&named).await.ids, "d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_buffer_window_delays_the_newest_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"windowBuffer": 60}"#).await;
@@ -254,7 +255,7 @@ async fn the_buffer_window_delays_the_newest_message() {
     assert_eq!(db.pop(&named).await.ids, "c", "the window of the oldest message has ended");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_a_seek_back_only_the_newest_message_is_delivered() {
     let (db, batch) = leased("a b c").await;
     ack_json(&db, &batch, &[("c", "completed")]).await;
@@ -269,7 +270,7 @@ async fn after_a_seek_back_only_the_newest_message_is_delivered() {
     assert_eq!(db.pop(POP).await.ids, "e");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn another_group_without_conflation_gets_every_message() {
     let (db, batch) = leased("a b c").await;
     let other = db.pop("'q', 'h', 9, subscription_mode => 'all'").await;
@@ -278,11 +279,11 @@ async fn another_group_without_conflation_gets_every_message() {
     assert!(response.iter().all(|a| a.get("conflated").is_none()), "{response:?}");
     assert_eq!(
         db.rows("SELECT consumer_group, conflation, pending, processing FROM queen.consumer_groups ORDER BY 1").await,
-        "g|t|0|3\nh|f|0|0"
+        by_engine("g|t|0|3\nh|f|0|0", "g|t|0|3\nh|f|0|1")
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn the_first_pop_of_a_group_decides_whether_it_conflates() {
     let db = Db::new().await;
     push_each(&db, "q", "a b").await;
@@ -311,7 +312,7 @@ async fn the_first_pop_of_a_group_decides_whether_it_conflates() {
     assert_eq!(conflation_flags(&db, "pop_json('q', 'g', conflation => false)").await, "- -");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_pop_of_a_named_partition_registers_only_if_it_conflates() {
     let db = Db::new().await;
     let registered = async || {
@@ -340,7 +341,7 @@ async fn a_pop_of_a_named_partition_registers_only_if_it_conflates() {
     assert_eq!(registered().await, "g|t|all\nh|t|all", "h keeps its subscription mode");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_over_several_queues_conflates_as_the_group_does_in_each_queue() {
     let db = Db::new().await;
     for queue in ["ns.a", "ns.b"] {
@@ -364,7 +365,7 @@ async fn a_pop_over_several_queues_conflates_as_the_group_does_in_each_queue() {
     assert_eq!(conflation_flags(&db, "pop_matching_json('none', NULL, 'h', conflation => true)").await, "true -");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn conflation_needs_a_named_group_and_a_lease() {
     let (db, _) = leased("a").await;
     let together = ("22023".to_owned(), "conflation cannot be combined with auto_ack".to_owned());
@@ -389,7 +390,7 @@ async fn conflation_needs_a_named_group_and_a_lease() {
     assert_eq!(db.pop("'q', conflation => false").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_removed_by_retention_are_not_counted_as_conflated() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 3600}"#).await;
@@ -406,7 +407,7 @@ async fn messages_removed_by_retention_are_not_counted_as_conflated() {
     assert_eq!(db.pop(POP).await.ids, "d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn damaged_older_messages_do_not_prevent_delivery_of_the_newest() {
     let db = Db::new().await;
     push_each(&db, "q", "a b c").await;
@@ -432,7 +433,7 @@ async fn damaged_older_messages_do_not_prevent_delivery_of_the_newest() {
     assert_eq!(db.pop(&named).await.ids, "e", "a newer message supersedes the damaged one");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_encrypted_message_is_decrypted() {
     let db = Db::new().await;
     db.run("SET queen.encryption_keys = '1:000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f'").await;

@@ -38,7 +38,7 @@ async fn db_with_damage() -> Db {
 }
 
 // Regression: the damaged partition has the oldest delivery hint, so every pop tried it first and failed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pops_without_a_partition_skip_a_damaged_segment() {
     for ack in ["true", "false"] {
         // A subscribed group finds partitions by delivery hints, a new one by scanning the queue.
@@ -58,7 +58,7 @@ async fn pops_without_a_partition_skip_a_damaged_segment() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_skipped_segment_causes_a_warning_and_is_retried_after_a_minute() {
     let db = db_with_damage().await;
     let pop = "SELECT payload FROM queen.pop('q', 'g', 9, max_partitions => 0, subscription_mode => 'all')";
@@ -79,7 +79,7 @@ async fn a_skipped_segment_causes_a_warning_and_is_retried_after_a_minute() {
     assert_eq!(db.pop("'q', 'g', 9").await.ids, "a", "the segment was repaired");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_of_the_damaged_partition_raises_the_error_and_leaves_no_lease() {
     let db = db_with_damage().await;
     let pop = "SELECT * FROM queen.pop('q', 'g', 9, 'a', subscription_mode => 'all')";
@@ -91,7 +91,7 @@ async fn a_pop_of_the_damaged_partition_raises_the_error_and_leaves_no_lease() {
     assert_eq!((batch.ids.as_str(), batch.attempt), ("a", 1), "the failed pop did not lease the message");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_before_the_damage_are_delivered() {
     for pop in ["'q', 'g', 9", "'q', 'g', 9, 'Default'"] {
         let db = Db::new().await;
@@ -105,7 +105,7 @@ async fn messages_before_the_damage_are_delivered() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_a_seek_past_the_damage_later_messages_are_delivered_at_once() {
     let db = db_with_damage().await;
     let pop = "'q', 'g', 9, max_partitions => 0, auto_ack => true";
@@ -115,7 +115,7 @@ async fn after_a_seek_past_the_damage_later_messages_are_delivered_at_once() {
     assert_eq!(db.pop(pop).await.ids, "next");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn verify_finds_a_hash_table_that_does_not_match_the_frames() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -133,7 +133,7 @@ async fn verify_finds_a_hash_table_that_does_not_match_the_frames() {
 }
 
 // Regression: each pop that failed at the damaged segment listed the rolled-back message for redelivery once more.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_rolled_back_message_before_a_damaged_segment_is_delivered_once() {
     let db = Db::new().await;
     let other = db.session().await;

@@ -3,7 +3,7 @@
 use crate::support::{Db, file_dead_letter, move_dead_letter, push_and_file_dead_letter, quote};
 use serde_json::json;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_moved_message_is_appended_with_all_retries_and_its_dead_letter_is_removed() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -27,7 +27,7 @@ async fn a_moved_message_is_appended_with_all_retries_and_its_dead_letter_is_rem
     assert_eq!(db.cursor("q", "g").await, "0|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_moved_or_unknown_dead_letter_is_reported_as_gone() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -38,7 +38,7 @@ async fn a_moved_or_unknown_dead_letter_is_reported_as_gone() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_move_creates_the_target_queue_and_keeps_payload_and_headers() {
     let db = Db::new().await;
     db.run(
@@ -60,7 +60,7 @@ async fn a_move_creates_the_target_queue_and_keeps_payload_and_headers() {
     assert_eq!(db.rows("SELECT namespace FROM queen.queues WHERE queue = 'new.queue'").await, "new");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_move_to_an_invalid_name_keeps_the_dead_letter() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -76,7 +76,7 @@ async fn a_move_to_an_invalid_name_keeps_the_dead_letter() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages()").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_move_that_would_be_a_duplicate_keeps_the_dead_letter() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -90,7 +90,7 @@ async fn a_move_that_would_be_a_duplicate_keeps_the_dead_letter() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('there')").await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_move_to_a_queue_without_deduplication_is_always_stored() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -101,7 +101,7 @@ async fn a_move_to_a_queue_without_deduplication_is_always_stored() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('there')").await, "2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn rolling_back_a_move_restores_dead_letter_and_queue() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -113,7 +113,7 @@ async fn rolling_back_a_move_restores_dead_letter_and_queue() {
     assert_eq!(move_dead_letter(&db, &quote(&id)).await["offset"], 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_moved_message_that_fails_again_can_be_moved_again() {
     let db = Db::new().await;
     let mut id = push_and_file_dead_letter(&db, "g").await;
@@ -129,7 +129,7 @@ async fn a_moved_message_that_fails_again_can_be_moved_again() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "4");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn other_groups_get_a_moved_message_too() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g1").await;

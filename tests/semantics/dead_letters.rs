@@ -3,7 +3,7 @@
 use crate::support::{Batch, Db, file_dead_letter, move_dead_letter, push_and_file_dead_letter, quote};
 use serde_json::json;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_contains_the_message_and_its_failure() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -45,7 +45,7 @@ async fn a_dead_letter_contains_the_message_and_its_failure() {
     assert_eq!(times, "t|t|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn the_error_is_that_of_the_failed_item_or_the_first_of_the_call_or_a_default() {
     for (errors, wanted) in [
         ([None, Some("own")], "own"),
@@ -64,7 +64,7 @@ async fn the_error_is_that_of_the_failed_item_or_the_first_of_the_call_or_a_defa
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_reason_defaults_to_fatal_or_retries_exhausted() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -80,7 +80,7 @@ async fn the_reason_defaults_to_fatal_or_retries_exhausted() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_error_text_is_cut_at_four_kibibytes_between_characters() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -91,7 +91,7 @@ async fn an_error_text_is_cut_at_four_kibibytes_between_characters() {
     assert_eq!(stored, "4095|xéé|é");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn each_group_has_its_own_dead_letter_of_a_message() {
     let db = Db::new().await;
     let one = push_and_file_dead_letter(&db, "g1").await;
@@ -108,7 +108,7 @@ async fn each_group_has_its_own_dead_letter_of_a_message() {
     assert_eq!(db.rows("SELECT consumer_group FROM queen.dlq()").await, "g3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_delete_removes_the_dead_letters_of_all_groups_for_one_message() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g1").await;
@@ -123,7 +123,7 @@ async fn dlq_delete_removes_the_dead_letters_of_all_groups_for_one_message() {
     assert_eq!(db.stored_ids("q").await, "a b", "the messages stay in the queue");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_purge_needs_an_exact_queue_name_and_accepts_a_group() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g1").await;
@@ -138,7 +138,7 @@ async fn dlq_purge_needs_an_exact_queue_name_and_accepts_a_group() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_lists_the_newest_failure_first_with_filters_and_pages() {
     let db = Db::new().await;
     db.push("q", "a b c d e").await;
@@ -160,7 +160,7 @@ async fn dlq_lists_the_newest_failure_first_with_filters_and_pages() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_is_stored_in_the_transaction_that_reports_the_failure() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -174,7 +174,7 @@ async fn a_dead_letter_is_stored_in_the_transaction_that_reports_the_failure() {
     assert_eq!(other.rows("SELECT count(*) FROM queen.dlq()").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn retention_keeps_dead_letters_and_they_can_still_be_moved() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 10}"#).await;
@@ -186,7 +186,7 @@ async fn retention_keeps_dead_letters_and_they_can_still_be_moved() {
     assert_eq!(move_dead_letter(&db, &quote(&id)).await["offset"], 1, "the queue does not reuse offsets");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dropping_a_queue_removes_its_dead_letters_but_dropping_a_group_does_not() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g").await;
@@ -199,7 +199,7 @@ async fn dropping_a_queue_removes_its_dead_letters_but_dropping_a_group_does_not
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_that_is_filed_twice_has_one_dead_letter() {
     let db = Db::new().await;
     let first = push_and_file_dead_letter(&db, "g").await;
@@ -210,7 +210,7 @@ async fn a_message_that_is_filed_twice_has_one_dead_letter() {
 }
 
 /// An index entry has a limited size, so the index on dead letters must not contain the transaction id itself.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_with_the_longest_transaction_id_can_be_filed() {
     let db = Db::new().await;
     let id = "(SELECT left(string_agg(md5(g::text), ''), 65535) FROM generate_series(1, 2100) g)";

@@ -11,7 +11,7 @@ async fn push_a_again(db: &Db, original: &str) -> String {
     format!("{status} {}", id == original)
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_push_function_returns_the_original_of_a_duplicate() {
     let db = Db::new().await;
     let original = db.rows("SELECT message_id FROM queen.push('q', '1', transaction_id => 'a')").await;
@@ -28,7 +28,7 @@ async fn every_push_function_returns_the_original_of_a_duplicate() {
     assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "1", "the first message is kept");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_same_id_in_another_partition_or_queue_is_another_message() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a").await;
@@ -38,7 +38,7 @@ async fn the_same_id_in_another_partition_or_queue_is_another_message() {
     assert_eq!(db.stored_ids("r").await, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn transaction_ids_are_compared_by_bytes() {
     let db = Db::new().await;
     // The last two look the same: one is a single character, the other has a combining accent.
@@ -46,7 +46,7 @@ async fn transaction_ids_are_compared_by_bytes() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "5");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_id_is_a_duplicate_only_within_the_window() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 100}"#).await;
@@ -58,7 +58,7 @@ async fn an_id_is_a_duplicate_only_within_the_window() {
     assert_eq!(db.stored_ids("q").await, "a a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_duplicate_returns_the_newest_message_with_its_id() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 100}"#).await;
@@ -68,7 +68,7 @@ async fn a_duplicate_returns_the_newest_message_with_its_id() {
     assert_eq!(push_a_again(&db, &second).await, "duplicate true");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_changed_window_applies_to_stored_messages() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -81,7 +81,7 @@ async fn a_changed_window_applies_to_stored_messages() {
     assert_eq!(db.rows(PUSH_A).await, "duplicate");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_default_window_is_an_hour() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -91,7 +91,7 @@ async fn the_default_window_is_an_hour() {
     assert_eq!(db.rows(PUSH_A).await, "queued");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_window_of_zero_stores_every_push() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -101,7 +101,7 @@ async fn a_window_of_zero_stores_every_push() {
     assert_eq!(db.stored_ids("q").await, "a a a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn repeated_ids_in_one_call_are_duplicates_even_with_window_zero() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -124,7 +124,7 @@ async fn repeated_ids_in_one_call_are_duplicates_even_with_window_zero() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn repeated_ids_in_one_transaction_are_duplicates_even_with_window_zero() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -140,7 +140,7 @@ async fn repeated_ids_in_one_transaction_are_duplicates_even_with_window_zero() 
 }
 
 /// Regression: after a flush or a push_batch, the transaction no longer knew the ids that it had pushed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn repeated_ids_in_one_transaction_are_duplicates_after_flush_and_push_batch() {
     let db = Db::new().await;
     db.configure("off", r#"{"dedupWindowSeconds": 0}"#).await;
@@ -160,7 +160,7 @@ async fn repeated_ids_in_one_transaction_are_duplicates_after_flush_and_push_bat
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn push_and_push_batch_of_one_transaction_find_each_others_ids() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a')").await;
@@ -168,7 +168,7 @@ async fn push_and_push_batch_of_one_transaction_find_each_others_ids() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_id_of_a_rolled_back_push_can_be_used_again() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a'); ROLLBACK").await;
@@ -180,7 +180,7 @@ async fn the_id_of_a_rolled_back_push_can_be_used_again() {
     assert_eq!(db.stored_ids("q").await, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_duplicate_found_at_commit_is_dropped_without_an_error_and_counted() {
     let db = Db::new().await;
     let other = db.session().await;
@@ -201,7 +201,7 @@ async fn a_duplicate_found_at_commit_is_dropped_without_an_error_and_counted() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dropped_duplicate").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_explicit_id_equal_to_a_stored_message_id_is_a_duplicate_of_that_message() {
     let db = Db::new().await;
     let id = db.rows("SELECT message_id FROM queen.push('q', '1')").await;
@@ -220,7 +220,7 @@ async fn an_explicit_id_equal_to_a_stored_message_id_is_a_duplicate_of_that_mess
     assert_eq!(result, format!("duplicate|{late}"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_id_of_a_consumed_message_is_still_a_duplicate() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -229,7 +229,7 @@ async fn the_id_of_a_consumed_message_is_still_a_duplicate() {
     assert_eq!(db.rows(PUSH_A).await, "duplicate");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_id_of_a_message_removed_by_retention_can_be_used_again() {
     let db = Db::new().await;
     db.configure("q", r#"{"retentionEnabled": true, "retentionSeconds": 10, "dedupWindowSeconds": 1000}"#).await;

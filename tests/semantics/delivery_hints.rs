@@ -25,7 +25,7 @@ async fn queue_with_partitions(partitions: usize) -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn hint_stays_until_the_partition_has_no_more_messages() {
     let db = queue_with_partitions(1).await;
     for left in ["1|0", "0|0"] {
@@ -39,7 +39,7 @@ async fn hint_stays_until_the_partition_has_no_more_messages() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn pop_moves_the_hints_of_many_leased_partitions_to_the_end_of_their_leases() {
     let db = queue_with_partitions(20).await;
     let mut batches = Vec::new();
@@ -59,7 +59,7 @@ async fn pop_moves_the_hints_of_many_leased_partitions_to_the_end_of_their_lease
     assert_eq!(hints(&db).await, "0|0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn hint_that_was_deleted_during_a_lease_is_written_again() {
     let db = queue_with_partitions(1).await;
     let batch = db.pop("'q', 'g'").await;
@@ -68,7 +68,7 @@ async fn hint_that_was_deleted_during_a_lease_is_written_again() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "b0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_are_found_again_after_the_lease_if_the_hint_stayed() {
     let db = queue_with_partitions(1).await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "a0");
@@ -78,7 +78,7 @@ async fn messages_are_found_again_after_the_lease_if_the_hint_stayed() {
 }
 
 // A turn also ends after a second, so turns can be shorter on a busy machine.
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn partitions_with_long_backlogs_take_turns_after_16_messages() {
     let db = Db::new().await;
     db.pop("'q', 'g'").await;

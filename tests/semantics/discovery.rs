@@ -2,7 +2,7 @@
 
 use crate::support::Db;
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_pop_takes_one_batch_from_up_to_max_partitions_with_one_lease_id() {
     let db = Db::new().await;
     for partition in ["p1", "p2", "p3"] {
@@ -17,7 +17,7 @@ async fn a_pop_takes_one_batch_from_up_to_max_partitions_with_one_lease_id() {
     assert_eq!(db.pop("'q', batch => 100, max_partitions => 0").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn max_partitions_defaults_to_one_and_zero_or_less_means_no_limit() {
     let db = Db::new().await;
     for partition in ["p1", "p2", "p3"] {
@@ -30,7 +30,7 @@ async fn max_partitions_defaults_to_one_and_zero_or_less_means_no_limit() {
     assert_eq!(zero.ids, "a a a");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_busy_partition_does_not_prevent_pops_from_others() {
     let db = Db::new().await;
     db.push_to("q", "busy", "a b c d e f").await;
@@ -43,7 +43,7 @@ async fn a_busy_partition_does_not_prevent_pops_from_others() {
     assert!(popped_ids.contains(&"z".to_owned()), "{popped_ids:?}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_matching_selects_queues_by_exact_namespace_and_task() {
     let db = Db::new().await;
     db.push("shop.orders", "a").await;
@@ -70,7 +70,7 @@ async fn pop_matching_selects_queues_by_exact_namespace_and_task() {
     assert_eq!(db.sqlstate("SELECT * FROM queen.pop_matching()").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_matching_finds_queues_created_later() {
     let db = Db::new().await;
     let pop = "queen.pop_matching('s', consumer_group => 'g', batch => 9, max_partitions => 0)";
@@ -86,7 +86,7 @@ async fn pop_matching_finds_queues_created_later() {
 
 /// Regression: each pop began with the first queue by name, so no other queue was served as long as that one had
 /// messages.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_busy_queue_does_not_prevent_pops_from_others_of_its_namespace() {
     let db = Db::new().await;
     db.push("s.a", "1 2 3 4 5 6 7 8 9 10 11 12").await;
@@ -100,7 +100,7 @@ async fn a_busy_queue_does_not_prevent_pops_from_others_of_its_namespace() {
 
 /// Regression: a pop that found enough messages in the first queues did not subscribe the group to the others. The
 /// group then missed messages pushed to them.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_first_pop_matching_subscribes_the_group_to_every_matching_queue() {
     let db = Db::new().await;
     db.push("s.a", "old").await;
@@ -117,7 +117,7 @@ async fn the_first_pop_matching_subscribes_the_group_to_every_matching_queue() {
 }
 
 /// Sessions cache the list of matching queues.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_matching_sees_changes_of_queues_and_groups_by_other_sessions() {
     let db = Db::new().await;
     let other = db.session().await;
@@ -161,7 +161,7 @@ async fn pop_matching_sees_changes_of_queues_and_groups_by_other_sessions() {
     assert_eq!(db.pop_from(pop).await.ids, "i", "a queue created again");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_matching_forgets_a_queue_whose_creation_was_rolled_back() {
     let db = Db::new().await;
     let pop =

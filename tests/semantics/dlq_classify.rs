@@ -22,7 +22,7 @@ const RULES: &str = r#"{"retryLimit": 0, "deadLetterRules": [
     {"pattern": "timeout", "class": "permanent", "code": "NEVER"},
     {"pattern": "^no account", "class": "permanent"}]}"#;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_first_matching_rule_sets_class_and_code() {
     let db = Db::new().await;
     db.configure("q", RULES).await;
@@ -36,7 +36,7 @@ async fn the_first_matching_rule_sets_class_and_code() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn class_and_code_given_by_the_consumer_override_the_rules() {
     let db = Db::new().await;
     db.configure("q", RULES).await;
@@ -55,7 +55,7 @@ async fn class_and_code_given_by_the_consumer_override_the_rules() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn errors_that_differ_only_in_numbers_and_quoted_texts_share_a_fingerprint() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -64,7 +64,7 @@ async fn errors_that_differ_only_in_numbers_and_quoted_texts_share_a_fingerprint
     assert_ne!(file_and_select(&db, "failed", "", "order 17: no price of 'a'", "fingerprint").await, one);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_keeps_attempts_policy_and_traceparent_and_counts_hops_itself() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -83,7 +83,7 @@ async fn a_dead_letter_keeps_attempts_policy_and_traceparent_and_counts_hops_its
     assert_eq!(record, "3|1|1|00-ab-cd-01|0|pending|none");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_payload_hash_is_the_sha_256_of_the_payload_as_pushed() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"b" : 1.50},"transactionId":"a"}]')"#).await;
@@ -94,7 +94,7 @@ async fn the_payload_hash_is_the_sha_256_of_the_payload_as_pushed() {
     assert_eq!(same.await, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn redacted_and_encrypted_payloads_are_hashed_with_a_key() {
     let db = Db::new().await;
     let (one, two) = ("a:".to_owned() + &"01".repeat(32), "b:".to_owned() + &"02".repeat(32));
@@ -127,7 +127,7 @@ async fn redacted_and_encrypted_payloads_are_hashed_with_a_key() {
     assert_ne!(hashes[1], hashes[4], "another key gives another hash");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn invalid_dead_letter_options_are_refused_and_change_nothing() {
     let db = Db::new().await;
     db.configure("q", RULES).await;

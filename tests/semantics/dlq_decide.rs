@@ -4,7 +4,7 @@ use crate::dlq_plans::{create_plan, file_dead_letters, query_json, run_replays, 
 use crate::support::{Db, move_dead_letter, push_and_file_dead_letter};
 use serde_json::json;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_repair_pushes_a_new_message_and_keeps_the_dead_letter() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -31,7 +31,7 @@ async fn a_repair_pushes_a_new_message_and_keeps_the_dead_letter() {
     assert_eq!(db.sqlstate(&format!("SELECT queen.dlq_repair('{id}', '1', 'again')")).await, "QN027");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_repair_needs_a_reason_a_payload_and_an_existing_dead_letter() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -48,7 +48,7 @@ async fn a_repair_needs_a_reason_a_payload_and_an_existing_dead_letter() {
     assert_eq!(db.rows("SELECT status FROM queen.dead_letter_record").await, "pending");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_discard_needs_a_known_cause_and_a_note_and_keeps_the_dead_letters() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;
@@ -77,7 +77,7 @@ async fn a_discard_needs_a_known_cause_and_a_note_and_keeps_the_dead_letters() {
     assert_eq!(move_dead_letter(&db, &format!("'{id}'")).await["result"], "gone");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_ancestry_lists_every_replay_of_a_message() {
     let db = Db::new().await;
     let first = push_and_file_dead_letter(&db, "g").await;
@@ -109,7 +109,7 @@ async fn dlq_ancestry_lists_every_replay_of_a_message() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_ancestry('0190aaaa-0000-7000-8000-00000000000f')").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_audit_log_records_deleting_moving_and_purging() {
     let db = Db::new().await;
     file_dead_letters(&db, 5).await;
@@ -154,7 +154,7 @@ async fn the_audit_log_records_deleting_moving_and_purging() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_discard_by_filter_discards_all_matching_pending_dead_letters() {
     let db = Db::new().await;
     file_dead_letters(&db, 60).await;
@@ -200,7 +200,7 @@ async fn a_discard_by_filter_discards_all_matching_pending_dead_letters() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_audit_log_records_changed_dead_letter_options_with_old_and_new_values() {
     let db = Db::new().await;
     let events = "SELECT actor, action, queue, detail -> 'options' FROM queen.dlq_events()";
@@ -229,7 +229,7 @@ async fn the_audit_log_records_changed_dead_letter_options_with_old_and_new_valu
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn not_even_a_superuser_can_change_the_audit_log() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g").await;

@@ -18,7 +18,7 @@ async fn db_with_function(rights: &str, body: &str) -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_function_gets_the_dead_letters_and_runs_with_the_rights_of_its_owner() {
     let body = "SELECT m ->> 'transactionId', concat_ws(' ', m ->> 'payload', m ->> 'error', current_user)
                   FROM jsonb_array_elements(messages) m, generate_series(1, 20)";
@@ -36,7 +36,7 @@ async fn the_function_gets_the_dead_letters_and_runs_with_the_rights_of_its_owne
     assert_eq!(session.rows(EFFECT).await, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_function_must_be_security_definer_and_cannot_write() {
     let db = db_with_function("SECURITY INVOKER", "SELECT 'a', 'b'").await;
     assert_eq!(db.sqlstate(EFFECT).await, "42501");
@@ -50,7 +50,7 @@ async fn the_function_must_be_security_definer_and_cannot_write() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_caller_can_write_afterwards_in_the_same_transaction() {
     let db = db_with_function("SECURITY DEFINER", "SELECT 'read only', current_setting('transaction_read_only')").await;
     db.run("BEGIN").await;

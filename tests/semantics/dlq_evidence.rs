@@ -61,7 +61,7 @@ fn assert_no_secret(place: &str, text: &str) {
 const REDACT: &str =
     r#"{"deadLetterPayload": "redact", "redactionAllow": ["$.id", "$.items[*].sku"], "deadLetterTo": ".dead"}"#;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn secrets_appear_in_no_dead_letter_forwarded_message_response_or_log() {
     let db = Db::new().await;
     db.configure("q", REDACT).await;
@@ -85,7 +85,7 @@ async fn secrets_appear_in_no_dead_letter_forwarded_message_response_or_log() {
     assert_eq!(rest, "fine|t|redacted");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_redaction_only_error_texts_are_masked() {
     let db = Db::new().await;
     db.run(
@@ -99,7 +99,7 @@ async fn without_redaction_only_error_texts_are_masked() {
     assert_eq!(stored, "x1|x2|password=[REDACTED]|none");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_redacted_dead_letter_can_be_moved_only_while_its_message_is_stored() {
     for removed_by_retention in [false, true] {
         let db = Db::new().await;
@@ -121,7 +121,7 @@ async fn a_redacted_dead_letter_can_be_moved_only_while_its_message_is_stored() 
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_encrypted_dead_letter_is_readable_for_operators_and_redacted_for_viewers() {
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = '{KEY}'")).await;
@@ -153,7 +153,7 @@ async fn an_encrypted_dead_letter_is_readable_for_operators_and_redacted_for_vie
     assert_eq!(db.rows("SELECT payload ->> 's' FROM queen.messages('there')").await, "hidden");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_a_key_a_dead_letter_is_redacted_instead_of_encrypted() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterPayload": "encrypt"}"#).await;
@@ -164,7 +164,7 @@ async fn without_a_key_a_dead_letter_is_redacted_instead_of_encrypted() {
     assert_eq!(stored, "{\"s\":\"[REDACTED]\"}|redacted|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_that_is_filed_again_is_forwarded_and_counted_once() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterTo": ".dead"}"#).await;

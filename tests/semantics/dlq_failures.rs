@@ -19,7 +19,7 @@ async fn db_with_failures() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dead_letters_with_the_same_failure_are_one_row_and_the_largest_is_first() {
     let db = db_with_failures().await;
     let columns = "queue, consumer_group, error, pending, owner, runbook, total_failures, total_messages";
@@ -32,7 +32,7 @@ async fn dead_letters_with_the_same_failure_are_one_row_and_the_largest_is_first
     assert_eq!(db.rows(times).await, "t|t|60|3|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_failures_counts_the_same_dead_letters_as_dlq_list() {
     let db = db_with_failures().await;
     db.run("UPDATE queen.dead_letter_record SET status = 'discarded' WHERE error LIKE 'order 1%'").await;
@@ -57,7 +57,7 @@ async fn dlq_failures_counts_the_same_dead_letters_as_dlq_list() {
     assert_eq!(db.rows(both).await, "2|1", "the columns count every status");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pages_of_failures_are_complete_and_invalid_arguments_are_refused() {
     let db = db_with_failures().await;
     let all = db.rows("SELECT queue, error FROM queen.dlq_failures()").await;
@@ -75,7 +75,7 @@ async fn pages_of_failures_are_complete_and_invalid_arguments_are_refused() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failure_shows_its_newest_note() {
     let db = db_with_failures().await;
     let note = async |text: &str| {

@@ -10,7 +10,7 @@ async fn file(db: &Db, queue: &str, status: &str) {
     assert_eq!(db.ack_with(&batch, &batch.ids, status, &batch.lease, "'boom'").await, "ok released dlq");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_is_copied_to_the_named_queue_with_its_failure_in_the_headers() {
     for (to, target) in [(".dead", "q.dead"), ("graves", "graves")] {
         let db = Db::new().await;
@@ -30,7 +30,7 @@ async fn a_dead_letter_is_copied_to_the_named_queue_with_its_failure_in_the_head
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_forwarded_dead_letter_that_fails_again_is_not_forwarded_again() {
     let db = Db::new().await;
     for queue in ["q", "q.dead", "q.dead.dead"] {
@@ -52,7 +52,7 @@ async fn a_forwarded_dead_letter_that_fails_again_is_not_forwarded_again() {
     assert_eq!(db.stored_ids("self").await, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn rolling_back_a_failure_removes_the_forwarded_copy() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterTo": ".dead"}"#).await;
@@ -67,7 +67,7 @@ async fn rolling_back_a_failure_removes_the_forwarded_copy() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q.dead')").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn encrypted_messages_are_forwarded_encrypted_or_redacted() {
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = '{KEY}'")).await;

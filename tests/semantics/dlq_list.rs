@@ -28,7 +28,7 @@ async fn db_with_dead_letters() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_list_and_dlq_count_apply_every_filter_alike() {
     let db = db_with_dead_letters().await;
     let fingerprint = db.rows("SELECT DISTINCT fingerprint FROM queen.dlq() WHERE error_code = 'C'").await;
@@ -59,7 +59,7 @@ async fn dlq_list_and_dlq_count_apply_every_filter_alike() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pages_are_complete_while_dead_letters_are_added_and_deleted() {
     let db = db_with_dead_letters().await;
     let all = db
@@ -110,7 +110,7 @@ async fn pages_are_complete_while_dead_letters_are_added_and_deleted() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_list_is_correct_with_many_different_failures() {
     let db = db_with_dead_letters().await;
     // With 6000 different fingerprints, the list is read by time instead of by kind of failure.
@@ -137,7 +137,7 @@ async fn dlq_list_is_correct_with_many_different_failures() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('q', 'many', 10, 5995)").await, "5");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_counts_stay_exact_after_every_change_of_dead_letters() {
     let db = db_with_dead_letters().await;
     let check = |change: &'static str| {
@@ -183,7 +183,7 @@ async fn the_counts_stay_exact_after_every_change_of_dead_letters() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_stats_returns_depth_age_rates_failures_and_owner() {
     let db = db_with_dead_letters().await;
     let stats = db
@@ -206,7 +206,7 @@ async fn dlq_stats_returns_depth_age_rates_failures_and_owner() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_count_merges_many_tally_rows_without_blocking_other_readers() {
     let db = db_with_dead_letters().await;
     db.run("INSERT INTO queen.dlq_tally SELECT t.* FROM (SELECT * FROM queen.dlq_tally LIMIT 1) t, generate_series(1, 10000)").await;
@@ -232,7 +232,7 @@ async fn dlq_count_merges_many_tally_rows_without_blocking_other_readers() {
     db.run("COMMIT").await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_record_json_finds_a_dead_letter_with_any_status() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -250,7 +250,7 @@ async fn dlq_record_json_finds_a_dead_letter_with_any_status() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintenance_does_not_rewrite_merged_tally_rows() {
     let db = db_with_dead_letters().await;
     let rows = "SELECT string_agg(ctid::text, ' ' ORDER BY ctid) FROM queen.dlq_tally";

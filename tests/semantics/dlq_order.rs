@@ -26,7 +26,7 @@ async fn overtaken(db: &Db) -> serde_json::Value {
     .await
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn dry_run_counts_dead_letters_with_later_processed_messages() {
     let db = Db::new().await;
     db.push_to("q", "p", "a b c d e").await;
@@ -45,7 +45,7 @@ async fn dry_run_counts_dead_letters_with_later_processed_messages() {
     assert_eq!(db.sqlstate(bad).await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn filter_overtaken_keeps_dead_letters_at_the_end_of_their_partition() {
     let db = Db::new().await;
     db.push_to("q", "p", "a b c").await;
@@ -55,7 +55,7 @@ async fn filter_overtaken_keeps_dead_letters_at_the_end_of_their_partition() {
     assert_eq!(db.rows(&ids).await, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn parallel_partitions_have_no_order() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;

@@ -3,7 +3,7 @@
 use crate::dlq_plans::{create_plan, file_dead_letters, run_replays};
 use crate::support::Db;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn records_show_the_progress_of_each_replayed_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -38,7 +38,7 @@ async fn records_show_the_progress_of_each_replayed_message() {
     assert!(db.rows(&progress).await.starts_with("moved|unknown\nmoved|failed_again\nmoved|unknown"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn records_are_listed_page_by_page_and_by_state() {
     let db = Db::new().await;
     file_dead_letters(&db, 5).await;
@@ -51,7 +51,7 @@ async fn records_are_listed_page_by_page_and_by_state() {
     assert_eq!(db.sqlstate("SELECT * FROM queen.dlq_plan_records(gen_random_uuid())").await, "QN020");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn messages_in_parallel_partitions_have_their_own_progress() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all", "retryLimit": 0}"#).await;

@@ -65,7 +65,7 @@ async fn require_approval(db: &Db) {
     db.run(sql).await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dry_run_returns_count_queues_and_sample_and_writes_nothing() {
     let db = Db::new().await;
     file_dead_letters(&db, 8).await;
@@ -80,7 +80,7 @@ async fn a_dry_run_returns_count_queues_and_sample_and_writes_nothing() {
     assert_eq!(db.rows(rows).await, "0|0|0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_counts_its_dead_letters_that_are_also_in_other_plans() {
     let db = Db::new().await;
     file_dead_letters(&db, 5).await;
@@ -108,7 +108,7 @@ async fn a_plan_counts_its_dead_letters_that_are_also_in_other_plans() {
     assert_eq!(db.rows(sql).await, "0\n2\n2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_filter_selects_by_each_of_its_keys() {
     let db = Db::new().await;
     file_dead_letters(&db, 10).await;
@@ -155,7 +155,7 @@ async fn a_filter_selects_by_each_of_its_keys() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_replays_only_dead_letters_that_existed_when_it_was_created() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;
@@ -178,7 +178,7 @@ async fn a_plan_replays_only_dead_letters_that_existed_when_it_was_created() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_must_be_approved_by_another_person_than_its_planner() {
     let db = Db::new().await;
     file_dead_letters(&db, 2).await;
@@ -197,7 +197,7 @@ async fn a_plan_must_be_approved_by_another_person_than_its_planner() {
     assert_eq!((&done["moved"], &done["plannedBy"], &done["approvedBy"]), (&json!(2), &json!("ada"), &json!("bob")));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_same_name_in_another_spelling_cannot_approve_a_plan() {
     let db = Db::new().await;
     file_dead_letters(&db, 1).await;
@@ -215,7 +215,7 @@ async fn the_same_name_in_another_spelling_cannot_approve_a_plan() {
     assert_eq!(by, " Anne Ø. Strauß", "the name is stored as it was given");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_planner_cannot_approve_after_changing_the_role() {
     let db = Db::new().await;
     file_dead_letters(&db, 2).await;
@@ -238,7 +238,7 @@ async fn a_planner_cannot_approve_after_changing_the_role() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_expired_too_large_or_altered_plan_can_be_neither_approved_nor_run() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;
@@ -277,7 +277,7 @@ async fn an_expired_too_large_or_altered_plan_can_be_neither_approved_nor_run() 
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "1", "nothing was moved");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_queue_that_requires_approval_refuses_unapproved_moves_and_repairs() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -294,7 +294,7 @@ async fn a_queue_that_requires_approval_refuses_unapproved_moves_and_repairs() {
     assert_eq!(db.rows(&format!("{moves} ->> 'result'")).await, "moved");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_approval_of_a_repair_is_only_valid_for_its_payload() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -346,7 +346,7 @@ async fn an_approval_of_a_repair_is_only_valid_for_its_payload() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_approval_is_only_valid_for_its_destination_and_until_it_expires() {
     let db = Db::new().await;
     let id = push_and_file_dead_letter(&db, "g").await;
@@ -368,7 +368,7 @@ async fn an_approval_is_only_valid_for_its_destination_and_until_it_expires() {
     assert_eq!(db.rows(&format!("SELECT queen.dlq_move_v1('{id}', 'there') ->> 'result'")).await, "moved");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pausing_and_resuming_a_plan_does_not_exceed_its_rate() {
     let db = Db::new().await;
     file_dead_letters(&db, 20).await;
@@ -385,7 +385,7 @@ async fn pausing_and_resuming_a_plan_does_not_exceed_its_rate() {
     assert_eq!(status(&db, plan).await["moved"], 1);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dead_letters_become_pending_again_when_their_approval_ends() {
     let db = Db::new().await;
     file_dead_letters(&db, 4).await;
@@ -409,7 +409,7 @@ async fn dead_letters_become_pending_again_when_their_approval_ends() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_stops_after_its_canary_and_reports_the_canarys_results() {
     let db = Db::new().await;
     file_dead_letters(&db, 9).await;
@@ -438,7 +438,7 @@ async fn a_plan_stops_after_its_canary_and_reports_the_canarys_results() {
     assert_eq!((&done["state"], &done["moved"], &done["phase"]), (&json!("done"), &json!(9), &json!("rest")));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn with_auto_widen_a_plan_continues_when_its_canary_has_succeeded() {
     let db = Db::new().await;
     file_dead_letters(&db, 4).await;
@@ -457,7 +457,7 @@ async fn with_auto_widen_a_plan_continues_when_its_canary_has_succeeded() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failed_canary_still_counts_after_its_dead_letter_is_removed() {
     for removal in [
         "SELECT queen.dlq_delete_row(id) FROM queen.dlq('q')",
@@ -489,7 +489,7 @@ async fn a_failed_canary_still_counts_after_its_dead_letter_is_removed() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn with_auto_widen_a_plan_does_not_continue_if_its_canary_fails() {
     let db = Db::new().await;
     file_dead_letters(&db, 4).await;
@@ -506,7 +506,7 @@ async fn with_auto_widen_a_plan_does_not_continue_if_its_canary_fails() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_can_be_paused_resumed_and_cancelled() {
     let db = Db::new().await;
     file_dead_letters(&db, 6).await;
@@ -533,7 +533,7 @@ async fn a_plan_can_be_paused_resumed_and_cancelled() {
     assert_eq!(db.rows(&actions).await, "plan_created plan_started plan_paused plan_resumed plan_cancelled");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failed_replay_does_not_stop_the_plan_and_every_outcome_is_counted() {
     let db = Db::new().await;
     file_dead_letters(&db, 6).await;
@@ -561,7 +561,7 @@ async fn a_failed_replay_does_not_stop_the_plan_and_every_outcome_is_counted() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn two_runners_together_keep_the_rate_and_move_each_dead_letter_once() {
     let db = Db::new().await;
     file_dead_letters(&db, 150).await;
@@ -597,7 +597,7 @@ async fn after_a_long_interruption_a_plan_does_not_exceed_its_rate() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_keeps_a_rate_below_one_per_second() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;
@@ -613,7 +613,7 @@ async fn a_plan_keeps_a_rate_below_one_per_second() {
     assert_eq!(db.rows(gaps).await, "2|t|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_roles_that_may_use_every_tenant_can_run_all_plans() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;
@@ -634,7 +634,7 @@ async fn only_roles_that_may_use_every_tenant_can_run_all_plans() {
     assert_eq!(status(&db, &plan).await["moved"], 3);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn plans_of_another_tenant_are_invisible() {
     let db = Db::new().await;
     file_dead_letters(&db, 2).await;
@@ -649,7 +649,7 @@ async fn plans_of_another_tenant_are_invisible() {
     assert_eq!(query_json(&db, &format!("SELECT queen.dlq_plan('r', 'c', ids => (SELECT array_agg(dlq_id) FROM queen.replay_item WHERE plan_id = '{plan}'))")).await["planned"], 0);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn several_plans_run_in_parallel_at_their_own_rates() {
     let db = Db::new().await;
     file_dead_letters(&db, 60).await;
@@ -667,7 +667,7 @@ async fn several_plans_run_in_parallel_at_their_own_rates() {
     assert_eq!(db.rows(spans).await, "20|20|t\n40|40|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_plan_without_dead_letters_finishes() {
     let db = Db::new().await;
     let plan = create_plan(&db, "").await;
@@ -676,7 +676,7 @@ async fn a_plan_without_dead_letters_finishes() {
     assert_eq!(status(&db, &plan).await["state"], "done");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_stats_counts_replays_that_failed_again_even_after_their_removal() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g").await;
@@ -696,7 +696,7 @@ async fn dlq_stats_counts_replays_that_failed_again_even_after_their_removal() {
     assert_eq!(db.rows(figures).await, "0|1", "the count is kept after the dead letter is deleted");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_events_can_return_one_event_per_plan_or_one_per_dead_letter() {
     let db = Db::new().await;
     file_dead_letters(&db, 5).await;
@@ -736,7 +736,7 @@ async fn dlq_events_can_return_one_event_per_plan_or_one_per_dead_letter() {
     assert_eq!(db.rows(before).await, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_status_of_a_plan_lists_paused_groups_that_its_canary_waits_for() {
     let db = Db::new().await;
     file_dead_letters(&db, 3).await;

@@ -11,7 +11,6 @@ async fn empty_queue(db: &Db, queue: &str) {
 }
 
 async fn run_maintenance(db: &Db) {
-    db.run("SET queen.automatic_maintenance = on").await;
     for _ in 0..2 {
         db.run("UPDATE queen.maintenance_progress SET due_at = '-infinity', tidied_at = NULL").await;
         db.run("CALL queen.run_maintenance()").await;
@@ -20,7 +19,7 @@ async fn run_maintenance(db: &Db) {
 
 const RETENTION: &str = r#"{"retentionSeconds": 500}"#;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn empty_partitions_leave_no_rows() {
     let db = Db::new().await;
     db.configure("q", RETENTION).await;
@@ -43,7 +42,7 @@ async fn empty_partitions_leave_no_rows() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_partition_that_comes_again_has_a_new_id_and_reaches_all_groups() {
     let db = Db::new().await;
     db.configure("q", RETENTION).await;
@@ -64,7 +63,7 @@ async fn a_partition_that_comes_again_has_a_new_id_and_reaches_all_groups() {
 }
 
 /// The session still has the dropped partition in its cache, and has locked another one when it notices.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_to_several_partitions_stores_each_message_once_if_one_was_dropped() {
     let db = Db::new().await;
     db.configure("q", RETENTION).await;
@@ -86,7 +85,7 @@ async fn a_push_to_several_partitions_stores_each_message_once_if_one_was_droppe
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_partition_stays_while_a_consumer_or_a_producer_uses_it() {
     let db = Db::new().await;
     db.configure("q", RETENTION).await;

@@ -44,7 +44,7 @@ fn is_envelope(text: &str) -> bool {
     keys == ["authTag", "encrypted", "iv"]
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn payloads_are_stored_encrypted_and_read_decrypted() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -83,7 +83,7 @@ async fn payloads_are_stored_encrypted_and_read_decrypted() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_first_key_encrypts_and_later_keys_still_decrypt() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -100,7 +100,7 @@ async fn the_first_key_encrypts_and_later_keys_still_decrypt() {
     assert_eq!(lines[1], "\"new\"");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_payload_without_its_key_is_returned_encrypted_and_flagged() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -123,7 +123,7 @@ async fn a_payload_without_its_key_is_returned_encrypted_and_flagged() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_a_usable_key_every_push_function_fails_and_stores_nothing() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -148,7 +148,7 @@ async fn without_a_usable_key_every_push_function_fails_and_stores_nothing() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.segment").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_commit_fails_if_the_key_was_removed_after_the_push() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -160,7 +160,7 @@ async fn a_commit_fails_if_the_key_was_removed_after_the_push() {
     assert_eq!(db.stored_ids("plain").await, "a", "the session can still push");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_stay_readable_when_encryption_is_switched_on_and_off() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -178,7 +178,7 @@ async fn messages_stay_readable_when_encryption_is_switched_on_and_off() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_payload_pushed_as_an_envelope_is_decrypted_only_with_the_setting_for_imports() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -202,7 +202,7 @@ async fn a_payload_pushed_as_an_envelope_is_decrypted_only_with_the_setting_for_
 }
 
 /// An encrypted queue encrypts an envelope once more, and readers decrypt once.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_envelope_pushed_to_an_encrypted_queue_is_returned_as_it_was_pushed() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -213,7 +213,7 @@ async fn an_envelope_pushed_to_an_encrypted_queue_is_returned_as_it_was_pushed()
 }
 
 /// Regression: the decrypted text was copied into JSON responses, and made them invalid.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_envelope_that_does_not_hold_json_is_returned_as_stored() {
     let envelope = ENVELOPE_OF_INVALID_JSON;
     let db = Db::new().await;
@@ -225,7 +225,7 @@ async fn an_envelope_that_does_not_hold_json_is_returned_as_stored() {
     assert_eq!(json[0]["data"], serde_json::from_str::<serde_json::Value>(envelope).unwrap());
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_envelope_of_another_implementation_is_decrypted() {
     let envelope = FOREIGN_ENVELOPE;
     let db = Db::new().await;
@@ -242,7 +242,7 @@ async fn file_next_message(db: &Db) -> String {
     db.rows("SELECT id FROM queen.dlq()").await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_of_an_encrypted_message_is_stored_encrypted_and_read_decrypted() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -256,7 +256,7 @@ async fn a_dead_letter_of_an_encrypted_message_is_stored_encrypted_and_read_decr
     assert_eq!(db.rows("SELECT payload_text, is_encrypted FROM queen.dlq()").await, stored);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_move_encrypts_if_the_target_queue_does() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;
@@ -277,7 +277,7 @@ async fn a_move_encrypts_if_the_target_queue_does() {
     assert_eq!(db.rows("SELECT payload_text FROM queen.messages('sealed')").await, "\"secret\"");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_without_its_key_cannot_be_moved() {
     let db = Db::new().await;
     configure_encrypted_queue(&db).await;

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 const SECRET: &str = "c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00c0ffee00";
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn keys_are_hidden_in_settings_even_from_superusers() {
     let db = Db::new().await;
     db.run(&format!("SET queen.encryption_keys = 'k:{SECRET}'")).await;
@@ -37,7 +37,7 @@ async fn keys_are_hidden_in_settings_even_from_superusers() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_error_names_the_position_of_a_malformed_key_but_not_its_content() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -61,7 +61,7 @@ async fn an_error_names_the_position_of_a_malformed_key_but_not_its_content() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn keys_can_come_from_a_file_and_the_setting_has_priority() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -77,7 +77,7 @@ async fn keys_can_come_from_a_file_and_the_setting_has_priority() {
     assert_eq!(db.rows("SELECT payload_text FROM queen.messages()").await, "\"secret\"");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn with_an_unusable_key_file_pushes_to_encrypted_queues_fail() {
     let db = Db::new().await;
     db.configure("q", r#"{"encryptionEnabled": true}"#).await;
@@ -91,7 +91,7 @@ async fn with_an_unusable_key_file_pushes_to_encrypted_queues_fail() {
     assert_eq!(db.pop("'plain'").await.ids, "a", "other queues still work");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn postgresql_logs_neither_keys_nor_payloads() {
     let cluster = Cluster::start_with(&[
         ("log_min_messages", "debug5"),

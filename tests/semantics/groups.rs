@@ -1,6 +1,7 @@
 //! Moving a consumer group with `seek`, its preview, and dropping groups and queues.
 
 use crate::support::{Batch, Db, INVALID_LEASE};
+use queen_tests::by_engine;
 
 /// Pushes a b, c and d, with a day between them.
 async fn push_on_three_days(db: &Db) {
@@ -13,7 +14,7 @@ async fn push_on_three_days(db: &Db) {
     .await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_to_a_time_continues_with_the_first_segment_stored_at_or_after_it() {
     let db = Db::new().await;
     push_on_three_days(&db).await;
@@ -34,7 +35,7 @@ async fn a_seek_to_a_time_continues_with_the_first_segment_stored_at_or_after_it
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_a_seek_to_the_end_only_new_messages_are_delivered() {
     let db = Db::new().await;
     push_on_three_days(&db).await;
@@ -45,14 +46,16 @@ async fn after_a_seek_to_the_end_only_new_messages_are_delivered() {
     assert_eq!(db.pop("'q', 'g', batch => 9").await.ids, "e");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_ends_leases_and_resets_retries_and_attempts() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     db.push("q", "a b").await;
-    for _ in 0..2 {
+    for round in 0..2 {
         let batch = db.pop("'q', 'g', batch => 2, subscription_mode => 'all'").await;
-        assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
+        // In a parallel partition, b keeps the first lease.
+        let verdict = if round == 0 { by_engine("ok released", "ok") } else { "ok released" };
+        assert_eq!(db.ack(&batch, "a", "failed").await, verdict);
     }
     let batch = db.pop("'q', 'g', batch => 2").await;
     assert_eq!((batch.attempt, db.cursor("q", "g").await.as_str()), (3, "-1|2|t"));
@@ -65,7 +68,7 @@ async fn a_seek_ends_leases_and_resets_retries_and_attempts() {
     assert_eq!((again.ids.as_str(), again.attempt), ("a b", 1));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_moves_one_or_all_partitions_and_returns_their_number() {
     let db = Db::new().await;
     for partition in ["p1", "p2", "p3"] {
@@ -79,7 +82,7 @@ async fn a_seek_moves_one_or_all_partitions_and_returns_their_number() {
     assert_eq!(all.ids.split(' ').count(), 3);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_needs_exactly_one_target_and_an_existing_queue() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -99,7 +102,7 @@ async fn a_seek_needs_exactly_one_target_and_an_existing_queue() {
     assert_eq!(db.rows("SELECT queen.seek('q', 'g', to_end => false, to_timestamp => 'infinity')").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_subscribes_an_unknown_group() {
     let db = Db::new().await;
     push_on_three_days(&db).await;
@@ -112,7 +115,7 @@ async fn a_seek_subscribes_an_unknown_group() {
     assert_eq!(db.pop("'q', 'h', batch => 9").await.ids, "x");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_seek_below_the_log_start_stays_at_the_log_start() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 500}"#).await;
@@ -125,41 +128,34 @@ async fn a_seek_below_the_log_start_stays_at_the_log_start() {
 }
 
 /// The preview of a seek counts the same messages as the view, before and after the seek.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_preview_of_a_seek_predicts_its_effect() {
-    for options in ["{}", r#"{"parallel": "all"}"#] {
-        let db = Db::new().await;
-        db.configure("q", options).await;
-        for partition in ["x", "y", "z"] {
-            db.push_to("q", partition, "a b c").await;
-            db.push_to("q", partition, "d e").await;
-        }
-        db.run("UPDATE queen.segment SET created_at = now() - interval '1 hour' WHERE base = 0").await;
-        // The group has settled 4 messages of x, has a lease on 2 messages of y, and has not read z.
-        db.pop("'q', 'g', 4, partition => 'x', subscription_mode => 'all', auto_ack => true").await;
-        db.pop("'q', 'g', 2, partition => 'y'").await;
-        for (to, wanted) in [
-            ("to_end => true", "3|0|11"),
-            ("to_timestamp => now() - interval '1 minute'", "3|1|6"),
-            ("to_timestamp => '-infinity'", "1|4|0"),
-            ("to_end => true, partition => 'x'", "1|0|1"),
-        ] {
-            assert_eq!(
-                db.rows(&format!("SELECT * FROM queen.seek_preview('q', 'g', {to})")).await,
-                wanted,
-                "{options} {to}"
-            );
-        }
-        let unsettled = "SELECT sum(last_offset - settled) FROM queen.group_partitions WHERE consumer_group = 'g'";
-        assert_eq!(db.rows("SELECT total_lag FROM queen.consumer_groups").await, "6", "the group reads x and y");
-        db.run("SELECT queen.seek('q', 'g', to_timestamp => now() - interval '1 minute')").await;
-        assert_eq!(db.rows(unsettled).await, "6", "11 before + 1 again - 6 skipped");
-        assert_eq!(db.rows("SELECT * FROM queen.seek_preview('q', 'new', to_end => true)").await, "3|0|15");
-        assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "1", "a preview creates no group");
+    let db = Db::new().await;
+    for partition in ["x", "y", "z"] {
+        db.push_to("q", partition, "a b c").await;
+        db.push_to("q", partition, "d e").await;
     }
+    db.run("UPDATE queen.segment SET created_at = now() - interval '1 hour' WHERE base = 0").await;
+    // The group has settled 4 messages of x, has a lease on 2 messages of y, and has not read z.
+    db.pop("'q', 'g', 4, partition => 'x', subscription_mode => 'all', auto_ack => true").await;
+    db.pop("'q', 'g', 2, partition => 'y'").await;
+    for (to, wanted) in [
+        ("to_end => true", "3|0|11"),
+        ("to_timestamp => now() - interval '1 minute'", "3|1|6"),
+        ("to_timestamp => '-infinity'", "1|4|0"),
+        ("to_end => true, partition => 'x'", "1|0|1"),
+    ] {
+        assert_eq!(db.rows(&format!("SELECT * FROM queen.seek_preview('q', 'g', {to})")).await, wanted, "{to}");
+    }
+    let unsettled = "SELECT sum(last_offset - settled) FROM queen.group_partitions WHERE consumer_group = 'g'";
+    assert_eq!(db.rows("SELECT total_lag FROM queen.consumer_groups").await, "6", "the group reads x and y");
+    db.run("SELECT queen.seek('q', 'g', to_timestamp => now() - interval '1 minute')").await;
+    assert_eq!(db.rows(unsettled).await, "6", "11 before + 1 again - 6 skipped");
+    assert_eq!(db.rows("SELECT * FROM queen.seek_preview('q', 'new', to_end => true)").await, "3|0|15");
+    assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "1", "a preview creates no group");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -175,7 +171,7 @@ async fn a_dropped_group_is_subscribed_again_by_its_next_pop() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_group_dropped_without_its_subscription_starts_at_the_subscription_again() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -196,7 +192,7 @@ async fn a_group_dropped_without_its_subscription_starts_at_the_subscription_aga
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn drop_consumer_group_drops_a_group_in_one_queue_or_in_all() {
     let db = Db::new().await;
     for queue in ["q", "r"] {
@@ -214,7 +210,7 @@ async fn drop_consumer_group_drops_a_group_in_one_queue_or_in_all() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dropping_a_queue_removes_all_its_data() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -243,7 +239,7 @@ async fn dropping_a_queue_removes_all_its_data() {
     assert_eq!(db.rows("SELECT last_offset FROM queen.partitions").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintenance_drops_groups_that_do_not_pop_their_messages() {
     let db = Db::new().await;
     db.configure("q", r#"{"groupIdleSeconds": 3600}"#).await;
@@ -276,7 +272,7 @@ async fn maintenance_drops_groups_that_do_not_pop_their_messages() {
     assert_eq!(pop("gone", "").await.ids, "a", "its next pop subscribes it again");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn maintenance_drops_groups_of_single_partitions_that_do_not_pop_their_messages() {
     let db = Db::new().await;
     db.configure("q", r#"{"groupIdleSeconds": 3600}"#).await;
@@ -305,7 +301,7 @@ async fn maintenance_drops_groups_of_single_partitions_that_do_not_pop_their_mes
     assert_eq!(pop("slow").await, "c", "the time that maintenance stores does not delay messages");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn maintenance_drops_only_idle_groups_of_parallel_partitions() {
     let db = Db::new().await;
     db.configure("q", r#"{"groupIdleSeconds": 3600, "parallel": "all"}"#).await;
@@ -327,7 +323,7 @@ async fn maintenance_drops_only_idle_groups_of_parallel_partitions() {
     assert_eq!(db.rows(groups).await, "done leased named");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn partition_list_has_the_parallel_partitions_that_a_group_pops_by_name() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
@@ -336,7 +332,7 @@ async fn partition_list_has_the_parallel_partitions_that_a_group_pops_by_name() 
     assert_eq!(db.rows("SELECT partition, pending FROM queen.partition_list('q', 'g')").await, "Default|1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn idle_groups_are_kept_by_default() {
     let db = Db::new().await;
     db.pop("'q', 'g', subscription_mode => 'all'").await;
@@ -345,17 +341,15 @@ async fn idle_groups_are_kept_by_default() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.consumer_groups").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintenance_keeps_a_group_that_pops_an_old_backlog_by_name() {
-    for parallel in ["none", "all"] {
-        let db = Db::new().await;
-        db.configure("q", &format!(r#"{{"groupIdleSeconds": 3600, "parallel": "{parallel}"}}"#)).await;
-        db.pop("'q', 'g', subscription_mode => 'all'").await;
-        db.push("q", "a b c").await;
-        db.age("q", 7200).await;
-        db.run("UPDATE queen.ready SET due_at = due_at - interval '3 hours'").await;
-        assert_eq!(db.pop("'q', 'g', partition => 'Default', auto_ack => true").await.ids, "a");
-        db.run("SELECT queen.maintain()").await;
-        assert_eq!(db.pop("'q', 'g', batch => 5").await.ids, "b c", "parallel: {parallel}");
-    }
+    let db = Db::new().await;
+    db.configure("q", r#"{"groupIdleSeconds": 3600}"#).await;
+    db.pop("'q', 'g', subscription_mode => 'all'").await;
+    db.push("q", "a b c").await;
+    db.age("q", 7200).await;
+    db.run("UPDATE queen.ready SET due_at = due_at - interval '3 hours'").await;
+    assert_eq!(db.pop("'q', 'g', partition => 'Default', auto_ack => true").await.ids, "a");
+    db.run("SELECT queen.maintain()").await;
+    assert_eq!(db.pop("'q', 'g', batch => 5").await.ids, "b c");
 }

@@ -23,7 +23,7 @@ async fn db_in_a_new_minute() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn history_shows_rates_and_delays_of_each_group_and_all_queues() {
     let db = db_in_a_new_minute().await;
     db.push("q", "a b").await;
@@ -60,7 +60,7 @@ async fn history_shows_rates_and_delays_of_each_group_and_all_queues() {
     assert_eq!(history(&db, "'unknown'").await["points"], json!([]));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn new_dead_letters_are_counted_although_others_are_deleted() {
     let db = db_in_a_new_minute().await;
     db.push("q", "a b c").await;
@@ -78,7 +78,7 @@ async fn new_dead_letters_are_counted_although_others_are_deleted() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn quarters_of_an_hour_remain_for_30_days_and_a_gap_has_no_points() {
     let db = Db::new().await;
     db.push("q", "a").await;

@@ -21,7 +21,7 @@ const UNUSUAL_NAMES: [&str; 14] = [
     "\u{feff}bom",
 ];
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn unusual_names_work_in_every_function() {
     let db = Db::new().await;
     for name in UNUSUAL_NAMES {
@@ -64,7 +64,7 @@ async fn unusual_names_work_in_every_function() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn names_may_have_255_characters_of_any_width() {
     let db = Db::new().await;
     for c in ["x", "é", "🦀"] {
@@ -75,7 +75,7 @@ async fn names_may_have_255_characters_of_any_width() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_refuses_invalid_names_and_shortens_them_in_its_error() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -120,7 +120,7 @@ async fn every_function_refuses_invalid_names_and_shortens_them_in_its_error() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages()").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn control_characters_in_an_error_do_not_prevent_the_ack() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
@@ -169,7 +169,7 @@ async fn control_characters_in_an_error_do_not_prevent_the_ack() {
 }
 
 /// Regression: the result contained the id with its NUL, which a text of PostgreSQL must not contain.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_nul_in_a_transaction_id_is_removed_in_the_result() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -198,7 +198,7 @@ async fn a_nul_in_a_transaction_id_is_removed_in_the_result() {
     assert_eq!(db.ack(&batch, "a", "completed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn malformed_ids_in_json_arguments_change_nothing() {
     let db = Db::new().await;
     db.push("q", "a").await;

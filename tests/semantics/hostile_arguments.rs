@@ -1,10 +1,11 @@
 //! NULL, negative, zero and very large arguments are accepted or refused with a specific SQLSTATE.
 
 use crate::support::Db;
+use queen_tests::by_engine;
 
 const ID: &str = "'0190aaaa-0000-7000-8000-00000000000f'";
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn null_for_an_optional_argument_means_its_default() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', NULL, NULL, NULL, NULL); SELECT queen.push_many('q', ARRAY['1']::jsonb[], NULL, NULL)").await;
@@ -32,7 +33,7 @@ async fn null_for_an_optional_argument_means_its_default() {
     assert_eq!(db.rows("SELECT queen.seek('q', NULL, true, NULL, NULL)").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn numbers_out_of_range_are_refused_with_their_value() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -74,7 +75,7 @@ async fn numbers_out_of_range_are_refused_with_their_value() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.cursor").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_smallest_and_largest_numbers_are_accepted() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -87,7 +88,7 @@ async fn the_smallest_and_largest_numbers_are_accepted() {
         "batch => 1",
     ] {
         let batch = db.pop(&format!("'q', {pop}")).await;
-        assert!(batch.ids.starts_with('a'), "{pop}");
+        assert!(batch.ids.starts_with(by_engine(&['a'][..], &['a', 'b'])), "{pop}");
         db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
     }
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages(max_rows => 2147483647)").await, "2");
@@ -101,7 +102,7 @@ async fn the_smallest_and_largest_numbers_are_accepted() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn arrays_must_have_one_dimension_but_may_have_any_bounds() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.push_many('q', ARRAY[ARRAY['1'],ARRAY['2']]::jsonb[])").await, "22023");
@@ -116,7 +117,7 @@ async fn arrays_must_have_one_dimension_but_may_have_any_bounds() {
     assert_eq!(db.stored_ids("q").await, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn decode_segment_refuses_bytes_that_are_not_a_segment() {
     let db = Db::new().await;
     for bytes in [
@@ -131,7 +132,7 @@ async fn decode_segment_refuses_bytes_that_are_not_a_segment() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn wait_is_refused_in_a_transaction_and_returns_at_once_with_timeout_zero() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -147,7 +148,7 @@ async fn wait_is_refused_in_a_transaction_and_returns_at_once_with_timeout_zero(
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1", "waiting creates no queue");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_error_rolled_back_to_a_savepoint_keeps_pending_pushes() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a')").await;

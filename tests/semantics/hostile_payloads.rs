@@ -1,6 +1,6 @@
 //! Unusual payloads are stored unchanged or refused with a clear error.
 
-use crate::support::{Db, quote};
+use crate::support::{Db, LEASES, quote};
 
 /// Pushes a payload with `push_batch` and checks that every function returns the same text.
 async fn check_round_trip(db: &Db, payload: &str) {
@@ -26,7 +26,7 @@ async fn check_round_trip(db: &Db, payload: &str) {
     assert!(json.ends_with('t'), "{shown}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_text_of_a_payload_is_returned_unchanged() {
     let db = Db::new().await;
     let deep = |open: &str, close: &str, n: usize| format!("{}1{}", open.repeat(n), close.repeat(n));
@@ -82,7 +82,7 @@ async fn payloads_of_ten_megabytes_are_returned_unchanged() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn deeply_nested_payloads_are_stored_or_refused() {
     let db = Db::new().await;
     db.push("q", "before").await;
@@ -117,7 +117,7 @@ async fn deeply_nested_payloads_are_stored_or_refused() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_payload_that_jsonb_cannot_represent_is_returned_as_text_only() {
     let db = Db::new().await;
     for payload in [r#""\u0000""#, r#"{"a":"\u0000"}"#, "1e999999"] {
@@ -135,7 +135,7 @@ async fn a_payload_that_jsonb_cannot_represent_is_returned_as_text_only() {
         db.rows("SELECT payload, payload_text FROM queen.pop('r', batch => 9)").await,
         "1|1\n~|\"\\u0000\"\n3|3"
     );
-    let batch_lease = db.rows("SELECT lease_id FROM queen.cursor WHERE lease_id IS NOT NULL").await;
+    let batch_lease = db.rows(&format!("SELECT DISTINCT lease_id FROM {LEASES} l")).await;
     db.run(&format!("SELECT queen.nack('{batch_lease}', 'nul', status => 'dlq'); COMMIT")).await;
     assert_eq!(db.rows("SELECT payload, payload_text FROM queen.dlq()").await, "~|\"\\u0000\"");
     assert_eq!(db.rows("SELECT v ->> 'result' FROM queen.dlq() d, queen.dlq_move_v1(d.id) v").await, "moved");
@@ -143,7 +143,7 @@ async fn a_payload_that_jsonb_cannot_represent_is_returned_as_text_only() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_lone_surrogate_is_accepted_in_payloads_but_not_in_names_and_ids() {
     let db = Db::new().await;
     // PostgreSQL's type json may accept it.
@@ -164,7 +164,7 @@ async fn a_lone_surrogate_is_accepted_in_payloads_but_not_in_names_and_ids() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn functions_with_json_as_text_accept_any_nesting_depth() {
     let db = Db::new().await;
     let levels = 500_000;
@@ -192,7 +192,7 @@ async fn functions_with_json_as_text_accept_any_nesting_depth() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn functions_with_json_as_text_refuse_invalid_json_without_quoting_it() {
     let db = Db::new().await;
     for body in [

@@ -1,6 +1,7 @@
 //! Functions for a whole lease: `ack_lease`, `release`, `renew_lease` and `nack`.
 
-use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, UNRESOLVABLE, verdict_columns};
+use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, LEASES, UNRESOLVABLE, verdict_columns};
+use queen_tests::by_engine;
 
 const UNKNOWN_LEASE: &str = "0190aaaa-0000-7000-8000-00000000000f";
 
@@ -13,7 +14,7 @@ async fn lease_two_partitions(db: &Db) -> crate::support::Batch {
     batch
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn ack_lease_completes_the_messages_of_all_partitions_and_returns_their_number() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -21,7 +22,7 @@ async fn ack_lease_completes_the_messages_of_all_partitions_and_returns_their_nu
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "1|0|f\n0|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn release_returns_all_partitions_without_using_up_retries() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -33,7 +34,7 @@ async fn release_returns_all_partitions_without_using_up_retries() {
     assert_eq!((ids.join(" "), again.attempt), ("a b c".to_owned(), 2));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn release_keeps_completed_messages() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -43,7 +44,7 @@ async fn release_keeps_completed_messages() {
     assert_eq!(db.pop("'q', batch => 2").await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_expired_or_unknown_lease_cannot_be_used() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -59,10 +60,14 @@ async fn an_expired_or_unknown_lease_cannot_be_used() {
             assert_eq!(verdict, INVALID_LEASE, "{lease} {id}");
         }
     }
-    assert_eq!(db.ack(&new_batch, "b", "completed").await, "ok released", "the new lease is not affected");
+    assert_eq!(
+        db.ack(&new_batch, by_engine("b", "a"), "completed").await,
+        "ok released",
+        "the new lease is not affected"
+    );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn renew_lease_extends_all_partitions_and_returns_the_new_end() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -70,24 +75,23 @@ async fn renew_lease_extends_all_partitions_and_returns_the_new_end() {
         .rows(&format!("SELECT renewed BETWEEN now() + interval '1000 s' AND clock_timestamp() + interval '1000 s' FROM queen.renew_lease('{}', 1000) renewed", batch.lease))
         .await;
     assert_eq!(response, "t");
-    let ends = db
-        .rows("SELECT count(*), bool_and(expires_at > now() + interval '900 s') FROM queen.cursor WHERE lease_id IS NOT NULL")
-        .await;
+    let ends =
+        db.rows(&format!("SELECT count(*), bool_and(expires_at > now() + interval '900 s') FROM {LEASES} l")).await;
     assert_eq!(ends, "2|t");
     assert_eq!(db.pop("'q'").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn renew_lease_never_shortens_a_lease() {
     let db = Db::new().await;
     db.push("q", "a").await;
     let batch = db.pop("'q', lease_seconds => 5000").await;
-    let end = db.rows("SELECT expires_at FROM queen.cursor").await;
+    let end = db.rows(&format!("SELECT expires_at FROM {LEASES} l")).await;
     assert_eq!(db.rows(&format!("SELECT queen.renew_lease('{}', 1)", batch.lease)).await, end);
-    assert_eq!(db.rows("SELECT expires_at FROM queen.cursor").await, end);
+    assert_eq!(db.rows(&format!("SELECT expires_at FROM {LEASES} l")).await, end);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn renew_lease_returns_the_earliest_end_of_all_partitions() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -101,7 +105,7 @@ async fn renew_lease_returns_the_earliest_end_of_all_partitions() {
     assert_eq!(response, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn renew_lease_accepts_one_second_to_seven_days_with_a_default_of_one_minute() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -117,7 +121,7 @@ async fn renew_lease_accepts_one_second_to_seven_days_with_a_default_of_one_minu
     assert_ne!(db.rows(&format!("SELECT queen.renew_lease('{}', 604800)", batch.lease)).await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_are_redelivered_when_their_renewed_lease_ends() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -128,7 +132,7 @@ async fn messages_are_redelivered_when_their_renewed_lease_ends() {
     assert_eq!(db.pop("'q'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_nack_of_an_id_that_is_in_several_partitions_of_the_lease_is_refused() {
     let db = Db::new().await;
     db.push_to("q", "p1", "same a").await;
@@ -150,7 +154,7 @@ async fn a_nack_of_an_id_that_is_in_several_partitions_of_the_lease_is_refused()
 }
 
 /// Regression: for a completed or unknown id, nack reported that the lease had expired, although it had not.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_nack_of_a_completed_or_unknown_id_returns_the_same_error_as_ack() {
     let db = Db::new().await;
     let batch = lease_two_partitions(&db).await;
@@ -171,7 +175,7 @@ async fn a_nack_of_a_completed_or_unknown_id_returns_the_same_error_as_ack() {
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "0|0|t\n-1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_status_of_a_nack_is_failed_by_default() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -187,7 +191,7 @@ async fn the_status_of_a_nack_is_failed_by_default() {
 }
 
 /// No other consumer can get the messages, because the transaction locks their cursor.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_lease_does_not_expire_in_the_transaction_that_popped() {
     let db = Db::new().await;
     let queues = ["whole", "one", "failed", "renewed", "released", "bundle", "several"];
@@ -222,14 +226,19 @@ async fn a_lease_does_not_expire_in_the_transaction_that_popped() {
     // A lease of an earlier transaction does expire.
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", earlier.lease)).await, "0");
     db.run("COMMIT").await;
-    for (queue, remaining) in
-        [("whole", ""), ("one", ""), ("failed", "a b"), ("renewed", ""), ("released", "a b"), ("bundle", "")]
-    {
-        assert_eq!(db.pop(&format!("'{queue}', batch => 2")).await.ids, remaining, "{queue}");
+    for (queue, remaining) in [
+        ("whole", ""),
+        ("one", ""),
+        ("failed", "a b"),
+        ("renewed", ""),
+        ("released", "a b"),
+        ("bundle", by_engine("", "a")),
+    ] {
+        assert_eq!(db.pop_all(&format!("'{queue}', batch => 2")).await, remaining, "{queue}");
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_transaction_that_takes_longer_than_its_lease_has_its_effect_once() {
     let db = Db::new().await;
     db.run("CREATE TABLE account (owner text, balance int); INSERT INTO account VALUES ('ada', 100)").await;
@@ -250,7 +259,7 @@ async fn a_transaction_that_takes_longer_than_its_lease_has_its_effect_once() {
 }
 
 /// The transaction commits without an acknowledgment.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_lease_that_expired_during_its_transaction_ends_with_the_commit() {
     let db = Db::new().await;
     db.push("q", "a").await;

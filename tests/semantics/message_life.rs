@@ -17,7 +17,7 @@ fn states(life: &Value) -> String {
         .join(" ")
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn each_group_has_a_state_for_each_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryBackoff": "fixed", "retryDelay": 60000}"#).await;
@@ -56,7 +56,7 @@ async fn each_group_has_a_state_for_each_message() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_removed_for_a_group_that_has_not_read_its_partition_yet() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 600}"#).await;
@@ -72,7 +72,7 @@ async fn a_message_is_removed_for_a_group_that_has_not_read_its_partition_yet() 
     assert_eq!([db.rows(&state(0)).await, db.rows(&state(1)).await], ["removed", "waiting"]);
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn parallel_partitions_have_the_same_states() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all", "retryBackoff": "fixed", "retryDelay": 60000}"#).await;
@@ -90,7 +90,7 @@ async fn parallel_partitions_have_the_same_states() {
     assert_eq!(found, ["g=processed", "g=in_progress", "g=resting", "g=waiting", "g=waiting"]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_replayed_message_and_its_copy_show_each_other_and_the_decisions() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -134,7 +134,7 @@ async fn a_replayed_message_and_its_copy_show_each_other_and_the_decisions() {
     assert_eq!(life(&db, &partition, 1).await, Value::Null);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_copy_that_has_failed_again_is_shown_as_failed_after_a_decision_about_it() {
     let plan =
         "SELECT queen.dlq_run((queen.dlq_plan('r', 'c', ARRAY['{id}']::uuid[], canary => 0) ->> 'planId')::uuid)";
@@ -157,7 +157,7 @@ async fn a_copy_that_has_failed_again_is_shown_as_failed_after_a_decision_about_
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_cancelled_message_is_no_copy() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
@@ -168,7 +168,7 @@ async fn a_cancelled_message_is_no_copy() {
     assert_eq!(cancelled["copies"], json!([]));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_damaged_message_is_a_problem_of_its_own() {
     let db = Db::new().await;
     db.push("q", "a").await;

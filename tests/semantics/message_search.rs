@@ -28,7 +28,7 @@ async fn db_with_batches() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pages_of_messages_contain_each_message_once_although_many_have_the_same_time() {
     let db = db_with_batches().await;
     let all = db.rows("SELECT string_agg(transaction_id, ' ') FROM queen.messages('q')").await;
@@ -50,7 +50,7 @@ async fn pages_of_messages_contain_each_message_once_although_many_have_the_same
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_search_continues_where_it_has_stopped() {
     let db = db_with_batches().await;
     let even = "'$.n ? (@ % 2 == 0)', 'q'";
@@ -87,7 +87,7 @@ async fn a_search_continues_where_it_has_stopped() {
     assert_eq!(db.sqlstate("SELECT queen.search_messages('$.n ==')").await, "42601");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn places_that_no_answer_has_returned_do_no_harm() {
     let db = db_with_batches().await;
     let newest = db.rows("SELECT max(page_cursor COLLATE \"C\") FROM queen.messages('q')").await;
@@ -100,7 +100,7 @@ async fn places_that_no_answer_has_returned_do_no_harm() {
     assert_eq!(db.rows(tail).await, "12");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_are_found_by_transaction_id_and_message_id_in_all_partitions() {
     let db = db_with_batches().await;
     db.push_to("r", "p0", "m3").await;
@@ -127,7 +127,7 @@ async fn messages_are_found_by_transaction_id_and_message_id_in_all_partitions()
 }
 
 /// Regression: a message with a transaction id was not found if it was stored more than 10 seconds after its push.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_of_slow_transactions_are_found_by_message_id() {
     let db = Db::new().await;
     db.run("BEGIN").await;
@@ -138,6 +138,7 @@ async fn messages_of_slow_transactions_are_found_by_message_id() {
     assert_eq!(db.rows(&at(&format!("queen.find_messages('{id}')"))).await, "late");
 }
 
+/// Runs once, because its many subtransactions would delay the tail of a second run.
 #[tokio::test]
 async fn a_tail_returns_each_message_once_even_if_its_transaction_commits_late() {
     let db = Db::new().await;
@@ -194,7 +195,7 @@ async fn a_tail_returns_each_message_once_even_if_its_transaction_commits_late()
     assert_eq!(db.sqlstate("SELECT queen.tail_messages('q', after => 'x')").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn redacted_messages_hide_what_dead_letters_hide() {
     let db = Db::new().await;
     db.run(
@@ -222,7 +223,7 @@ async fn redacted_messages_hide_what_dead_letters_hide() {
 }
 
 /// Regression: the column `payload` had another value, for example 12 for the payload 12345.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_cut_payload_is_returned_only_as_text() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '12345')").await;

@@ -22,6 +22,11 @@ async fn due_in_ms(db: &Db, watches: &str) -> Vec<Option<i64>> {
     serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e} in {text}"))
 }
 
+/// Returns by how much the end of a lease may be rounded up.
+fn rounding_ms() -> i64 {
+    queen_tests::by_engine(0, 100)
+}
+
 /// Watches for group `g`: one for all partitions of queue `q`, and one for its partition `Default`.
 const QUEUE_AND_PARTITION: &str = r#"[["q", "g"], ["q", "g", "Default"]]"#;
 
@@ -33,7 +38,7 @@ async fn db_with_group() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_due_until_it_is_acknowledged() {
     let db = db_with_group().await;
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "- -");
@@ -43,17 +48,17 @@ async fn a_message_is_due_until_it_is_acknowledged() {
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "- -");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn leased_messages_are_due_when_their_lease_ends_or_is_released() {
     let db = db_with_group().await;
     db.push("q", "a").await;
     let batch = db.pop("'q', 'g', lease_seconds => 1000").await;
     for due in due_in_ms(&db, QUEUE_AND_PARTITION).await {
-        assert!((1..=1_000_000).contains(&due.expect("a time")), "{due:?}");
+        assert!((1..=1_000_000 + rounding_ms()).contains(&due.expect("a time")), "{due:?}");
     }
     db.run(&format!("SELECT queen.renew_lease('{}', 5000)", batch.lease)).await;
     for due in due_in_ms(&db, QUEUE_AND_PARTITION).await {
-        assert!((1_000_001..=5_000_000).contains(&due.expect("a time")), "{due:?}");
+        assert!((1_000_001..=5_000_000 + rounding_ms()).contains(&due.expect("a time")), "{due:?}");
     }
     db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "now now");
@@ -62,7 +67,7 @@ async fn leased_messages_are_due_when_their_lease_ends_or_is_released() {
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "now now");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_group_is_due_when_its_earliest_lease_ends() {
     let db = db_with_group().await;
     for (partition, seconds) in [("long", 9000), ("short", 1000), ("longer", 9500)] {
@@ -70,11 +75,11 @@ async fn a_group_is_due_when_its_earliest_lease_ends() {
         db.pop(&format!("'q', 'g', lease_seconds => {seconds}")).await;
     }
     let due = due_in_ms(&db, r#"[["q", "g"], ["q", "g", "long"]]"#).await;
-    assert!((1..=1_000_000).contains(&due[0].expect("a time")), "{due:?}");
-    assert!((8_000_000..=9_000_000).contains(&due[1].expect("a time")), "{due:?}");
+    assert!((1..=1_000_000 + rounding_ms()).contains(&due[0].expect("a time")), "{due:?}");
+    assert!((8_000_000..=9_000_000 + rounding_ms()).contains(&due[1].expect("a time")), "{due:?}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_delayed_message_is_due_at_the_end_of_its_delay() {
     let db = db_with_group().await;
     db.configure("q", r#"{"delayedProcessing": 1000}"#).await;
@@ -86,7 +91,7 @@ async fn a_delayed_message_is_due_at_the_end_of_its_delay() {
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "now now");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_in_a_buffer_window_are_due_when_it_ends_or_is_full() {
     let db = db_with_group().await;
     db.configure("q", r#"{"windowBuffer": 1000}"#).await;
@@ -101,7 +106,7 @@ async fn messages_in_a_buffer_window_are_due_when_it_ends_or_is_full() {
 }
 
 // The first pop of a group subscribes it, and only later messages are delivered. So that pop must not wait.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_unsubscribed_group_is_due_at_once() {
     let db = Db::new().await;
     db.configure("q", "{}").await;
@@ -116,7 +121,7 @@ async fn an_unsubscribed_group_is_due_at_once() {
     assert_eq!(due_words(&db, watches).await, "- - now now -");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_unknown_queue_is_due_at_once_because_a_pop_creates_it() {
     let db = Db::new().await;
     assert_eq!(due_words(&db, r#"[["q", "g"], ["q", "g", "p"]]"#).await, "now -");
@@ -124,7 +129,7 @@ async fn an_unknown_queue_is_due_at_once_because_a_pop_creates_it() {
     assert_eq!(due_words(&db, r#"[["q", "g"], ["q", "g", "p"]]"#).await, "- -");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_removed_by_retention_are_not_due() {
     let db = db_with_group().await;
     db.push("q", "a").await;
@@ -134,7 +139,7 @@ async fn messages_removed_by_retention_are_not_due() {
     assert_eq!(due_words(&db, r#"[["q", "g", "Default"]]"#).await, "-");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn times_are_returned_in_the_order_of_the_watches() {
     let db = db_with_group().await;
     db.push("q", "a").await;
@@ -144,7 +149,7 @@ async fn times_are_returned_in_the_order_of_the_watches() {
     assert_eq!(due_in_ms(&db, "[]").await, []);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn queues_of_another_tenant_are_treated_as_unknown() {
     let db = db_with_group().await;
     db.push("q", "a").await;
@@ -152,7 +157,7 @@ async fn queues_of_another_tenant_are_treated_as_unknown() {
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "now -");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn due_json_works_in_a_read_only_transaction_and_leases_nothing() {
     let db = db_with_group().await;
     db.push("q", "a").await;
@@ -162,7 +167,7 @@ async fn due_json_works_in_a_read_only_transaction_and_leases_nothing() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn malformed_watches_are_refused() {
     let db = Db::new().await;
     for bad in [

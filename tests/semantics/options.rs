@@ -1,6 +1,7 @@
 //! `configure` creates a queue and changes its options.
 
 use crate::support::{Db, quote};
+use queen_tests::by_engine;
 use queen_tests::shared_cluster;
 
 async fn option(db: &Db, queue: &str, name: &str) -> String {
@@ -19,7 +20,7 @@ async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
             "redactionAllow": [], "requireApproval": false, "owner": "", "runbook": "", "severity": "", "deadLetterEffect": "",
             "retryBackoff": "exponential", "retryMaxDelay": 0, "retryJitter": 0, "maxElapsedSeconds": 0, "maxDeliveries": 0,
             "deadlines": false, "autoPauseCount": 0, "autoPauseSeconds": 300, "groupIdleSeconds": 0,
-            "parallel": "none", "concurrency": 0, "partitionConcurrency": 0});
+            "parallel": "default", "concurrency": 0, "partitionConcurrency": 0});
     assert_eq!(response, expected);
     let row = db.rows("SELECT queue, partitions, options FROM queen.queues").await;
     assert!(row.starts_with("a.b|0|"), "configure creates no partition: {row}");
@@ -29,7 +30,6 @@ async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
 #[tokio::test]
 async fn queues_that_sql_functions_create_have_other_defaults() {
     let db = Db::new().await;
-    db.run("SET queen.default_parallel = 'default'").await;
     let item = r#"[{"queue": "Q", "payload": 1}]"#;
     for (queue, create, defaults) in [
         ("push", "SELECT queen.push('Q', '1')".to_owned(), "exponential default"),
@@ -53,7 +53,7 @@ async fn queues_that_sql_functions_create_have_other_defaults() {
     assert_eq!(option(&db, "push_batch_json", "retryBackoff").await, "exponential");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_notice_names_options_without_effect() {
     let db = Db::new().await;
     let text = db.notices(r#"SELECT queen.configure('q', '{"priority": 1, "leaseTime": 5}')"#);
@@ -66,7 +66,7 @@ async fn a_notice_names_options_without_effect() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn merge_keeps_other_options_and_replace_resets_them() {
     let db = Db::new().await;
     db.configure("q", r#"{"leaseTime": 10, "retryLimit": 7, "namespace": "n"}"#).await;
@@ -82,7 +82,7 @@ async fn merge_keeps_other_options_and_replace_resets_them() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_option_or_mode_changes_nothing_and_creates_no_queue() {
     let db = Db::new().await;
     db.configure("known", r#"{"leaseTime": 10}"#).await;
@@ -115,7 +115,7 @@ async fn an_invalid_option_or_mode_changes_nothing_and_creates_no_queue() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dedup_window_and_minimum_wait_time_are_adjusted_to_their_range() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": -1, "minPopWaitTime": 60001}"#).await;
@@ -123,14 +123,14 @@ async fn dedup_window_and_minimum_wait_time_are_adjusted_to_their_range() {
     assert_eq!(option(&db, "q", "minPopWaitTime").await, "60000");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn null_arguments_mean_the_defaults() {
     let db = Db::new().await;
     db.run("SELECT queen.configure('q', NULL, NULL)").await;
     assert_eq!(option(&db, "q", "leaseTime").await, "300");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn changed_options_apply_in_every_session() {
     let db = Db::new().await;
     let other = db.session().await;
@@ -138,10 +138,10 @@ async fn changed_options_apply_in_every_session() {
     other.push("q", "b").await;
     db.configure("q", r#"{"retryLimit": 0}"#).await;
     let batch = other.pop("'q', batch => 2").await;
-    assert_eq!(other.ack(&batch, "a", "failed").await, "ok released dlq");
+    assert_eq!(other.ack(&batch, "a", "failed").await, by_engine("ok released dlq", "ok dlq"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rolled_back_configure_changes_nothing() {
     let db = Db::new().await;
     db.configure("q", r#"{"leaseTime": 10}"#).await;
@@ -150,7 +150,7 @@ async fn a_rolled_back_configure_changes_nothing() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn encryption_without_a_key_is_accepted_with_a_warning() {
     let db = Db::new().await;
     let output = shared_cluster()

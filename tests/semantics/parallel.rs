@@ -19,7 +19,7 @@ async fn depth(db: &Db) -> String {
         .await
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn consumers_work_on_one_partition_at_the_same_time() {
     let db = with_messages("a b c d").await;
     let (a, b) = (db.pop(POP).await, db.pop(POP).await);
@@ -36,7 +36,6 @@ async fn consumers_work_on_one_partition_at_the_same_time() {
 #[tokio::test]
 async fn in_new_queues_only_the_partition_for_messages_without_one_is_parallel() {
     let db = Db::new().await;
-    db.run("SET queen.default_parallel = 'default'").await;
     for partition in ["Default", "named"] {
         db.push_to("q", partition, "a b").await;
     }
@@ -48,7 +47,7 @@ async fn in_new_queues_only_the_partition_for_messages_without_one_is_parallel()
     assert_eq!(db.rows("SELECT options ->> 'parallel' FROM queen.queues").await, "default");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn pops_of_open_transactions_do_not_delay_others_and_a_rollback_returns_the_messages() {
     let db = with_messages("a b c d").await;
     db.pop("'q', 'g', subscription_mode => 'all', auto_ack => true").await;
@@ -72,7 +71,7 @@ async fn pops_of_open_transactions_do_not_delay_others_and_a_rollback_returns_th
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_rollback_to_a_savepoint_returns_the_messages() {
     let db = with_messages("a b c").await;
     db.run("BEGIN").await;
@@ -88,7 +87,7 @@ async fn a_rollback_to_a_savepoint_returns_the_messages() {
 }
 
 /// An acknowledgment in any order, a failure, and messages that their consumer has forgotten.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn each_message_of_a_batch_is_settled_by_itself() {
     let db = with_messages("a b c d e").await;
     db.retry_at_once("q").await;
@@ -112,7 +111,7 @@ async fn each_message_of_a_batch_is_settled_by_itself() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_late_acknowledgment_changes_nothing() {
     let db = with_messages("a").await;
     let late = db.pop(POP).await;
@@ -125,7 +124,7 @@ async fn a_late_acknowledgment_changes_nothing() {
     assert_eq!(db.ack(&current, "a", "completed").await, INVALID_LEASE);
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_lease_can_be_renewed_released_and_completed() {
     let db = with_messages("a b c d").await;
     let (first, second) = (db.pop(&format!("{POP}, batch => 2")).await, db.pop(&format!("{POP}, batch => 2")).await);
@@ -142,7 +141,7 @@ async fn a_lease_can_be_renewed_released_and_completed() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_failing_message_becomes_a_dead_letter_without_delaying_others() {
     let db = with_messages("a b c").await;
     db.retry_at_once("q").await;
@@ -164,7 +163,7 @@ async fn a_failing_message_becomes_a_dead_letter_without_delaying_others() {
 }
 
 /// Regression: a group that had reached the limit got no messages of ordered partitions either.
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn ordered_partitions_have_no_concurrency_limit() {
     let db = with_messages("a b").await;
     db.configure("q", r#"{"concurrency": 1}"#).await;
@@ -183,7 +182,7 @@ async fn ordered_partitions_have_no_concurrency_limit() {
     assert_eq!(db.pop(newest).await.ids, "b e");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn each_group_receives_all_messages_and_a_conflating_one_the_newest() {
     let db = with_messages("a b c").await;
     assert_eq!(db.pop(POP).await.ids, "a");
@@ -191,7 +190,7 @@ async fn each_group_receives_all_messages_and_a_conflating_one_the_newest() {
     assert_eq!(db.pop("'q', 'newest', subscription_mode => 'all', conflation => true").await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_queue_in_use_can_become_parallel_but_not_ordered_again() {
     let db = Db::new().await;
     db.push("q", "a b c d").await;
@@ -215,7 +214,7 @@ async fn a_queue_in_use_can_become_parallel_but_not_ordered_again() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn seek_moves_a_group_in_a_parallel_partition() {
     let db = with_messages("a b c").await;
     let before = db.pop(&format!("{POP}, batch => 2")).await;
@@ -229,7 +228,7 @@ async fn seek_moves_a_group_in_a_parallel_partition() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn retention_keeps_messages_that_are_not_settled() {
     let db = with_messages("a b c").await;
     db.configure("q", r#"{"completedRetentionSeconds": 5}"#).await;
@@ -248,7 +247,7 @@ async fn retention_keeps_messages_that_are_not_settled() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn retention_by_age_stops_at_a_message_that_is_leased_or_waits_for_a_retry() {
     let db = with_messages("a").await;
     for id in ["b", "c", "d"] {
@@ -293,7 +292,7 @@ async fn ack_lease_completes_ordered_and_parallel_partitions_in_any_order() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn ack_lease_completes_a_lease_whose_partition_has_become_parallel() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -303,7 +302,7 @@ async fn ack_lease_completes_a_lease_whose_partition_has_become_parallel() {
     assert_eq!(db.session().await.pop(POP).await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn an_expired_lease_does_not_keep_a_partition_from_becoming_parallel() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -316,7 +315,7 @@ async fn an_expired_lease_does_not_keep_a_partition_from_becoming_parallel() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_failed_message_keeps_its_delay_and_its_failures_when_its_partition_becomes_parallel() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -330,7 +329,7 @@ async fn a_failed_message_keeps_its_delay_and_its_failures_when_its_partition_be
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_consumer_can_say_when_a_message_is_delivered_again() {
     for parallel in ["none", "default"] {
         let db = Db::new().await;
@@ -362,7 +361,7 @@ async fn a_consumer_can_say_when_a_message_is_delivered_again() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_group_that_had_named_the_partition_finds_its_expired_messages_without_naming_it() {
     let db = with_messages("a").await;
     db.pop(&format!("{POP}, partition => 'Default'")).await;
@@ -372,7 +371,7 @@ async fn a_group_that_had_named_the_partition_finds_its_expired_messages_without
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn messages_that_consumers_give_back_do_not_reach_max_deliveries() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all", "maxDeliveries": 2}"#).await;
@@ -393,7 +392,7 @@ async fn messages_that_consumers_give_back_do_not_reach_max_deliveries() {
 }
 
 /// Regression: the delivery hint for the end of a lease was up to a second late.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn messages_of_an_expired_lease_are_available_within_a_tenth_of_a_second() {
     let db = with_messages("a").await;
     db.pop(POP).await;
@@ -403,7 +402,7 @@ async fn messages_of_an_expired_lease_are_available_within_a_tenth_of_a_second()
 }
 
 /// Each pop chooses one of the two kinds at random, so less than a third of 400 is practically impossible.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn new_and_failed_messages_each_get_at_least_a_third_of_the_deliveries() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all", "retryLimit": 1000, "retryBackoff": "none"}"#).await;
@@ -420,7 +419,7 @@ async fn new_and_failed_messages_each_get_at_least_a_third_of_the_deliveries() {
 }
 
 /// Regression: these calls failed with "out of shared memory" if a queue had many thousands of parallel partitions.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn seek_and_drops_need_no_entry_in_the_lock_table_for_each_partition() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "all"}"#).await;
@@ -437,7 +436,7 @@ async fn seek_and_drops_need_no_entry_in_the_lock_table_for_each_partition() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn an_expired_lease_is_lost_as_soon_as_an_open_transaction_pops_its_message() {
     let db = with_messages("a").await;
     let lease = db.rows("SELECT lease_id FROM queen.pop('q')").await;
@@ -453,7 +452,7 @@ async fn an_expired_lease_is_lost_as_soon_as_an_open_transaction_pops_its_messag
     assert_eq!(db.rows(&renew).await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn an_expired_lease_is_kept_while_an_open_transaction_has_acknowledged_its_message() {
     let db = with_messages("a b").await;
     let batch = db.pop(POP).await;
@@ -468,7 +467,7 @@ async fn an_expired_lease_is_kept_while_an_open_transaction_has_acknowledged_its
     assert_eq!(db.rows(&renew).await, "0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn ack_delays_a_message_as_nack_does() {
     for parallel in ["none", "default"] {
         let db = Db::new().await;
@@ -488,14 +487,14 @@ async fn ack_delays_a_message_as_nack_does() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_group_that_has_popped_in_parallel_does_not_begin_to_conflate() {
     let db = with_messages("a b c").await;
     assert_eq!(db.pop(&format!("{POP}, partition => 'Default'")).await.ids, "a");
     assert_eq!(db.pop(&format!("{POP}, conflation => true")).await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_full_buffer_window_is_delivered_at_once() {
     let db = Db::new().await;
     db.configure("q", r#"{"parallel": "default", "windowBuffer": 3600}"#).await;
@@ -507,7 +506,7 @@ async fn a_full_buffer_window_is_delivered_at_once() {
 }
 
 /// Regression: the pop that filled its batch with the last new message deleted the partition's only delivery hint.
-#[tokio::test]
+#[queen_tests::on_parallel_engine]
 async fn a_rolled_back_message_is_found_after_the_last_new_one() {
     let db = Db::new().await;
     let other = db.session().await;

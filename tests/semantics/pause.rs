@@ -1,6 +1,7 @@
 //! Consumer groups that are paused by an operator, or automatically after several equal failures.
 
 use crate::support::{Batch, Db, quote};
+use queen_tests::by_engine;
 
 async fn pop_as(db: &Db, group: &str) -> Batch {
     db.pop(&format!("'q', '{group}', subscription_mode => 'all'")).await
@@ -24,11 +25,11 @@ async fn pause_state(db: &Db, group: &str) -> String {
 
 const AUTO_PAUSE: &str = r#"{"autoPauseCount": 3, "autoPauseSeconds": 60}"#;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pops_of_a_paused_group_return_no_messages_and_use_up_no_retries() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
-    db.push("q", "a b").await;
+    db.push("q", by_engine("a b", "a")).await;
     let batch = pop_as(&db, "g").await;
     assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
     assert_eq!(pause_state(&db, "g").await, "f|~");
@@ -51,7 +52,7 @@ async fn pops_of_a_paused_group_return_no_messages_and_use_up_no_retries() {
 }
 
 /// While a pause replaces the group's row, a concurrent push may not find the group and creates no delivery hint.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_pushed_without_a_delivery_hint_during_a_pause_are_found_after_it() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -64,7 +65,7 @@ async fn messages_pushed_without_a_delivery_hint_during_a_pause_are_found_after_
     assert_eq!(pop_as(&db, "g").await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_paused_group_can_renew_and_acknowledge_its_leases() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -77,7 +78,7 @@ async fn a_paused_group_can_renew_and_acknowledge_its_leases() {
     assert_eq!(pop_as(&db, "g").await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pausing_a_paused_group_or_resuming_a_running_one_changes_nothing() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -93,7 +94,7 @@ async fn pausing_a_paused_group_or_resuming_a_running_one_changes_nothing() {
     assert_eq!(db.sqlstate("SELECT queen.pause_group('q', NULL)").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pause_applies_to_one_queue_and_lasts_until_the_group_is_resumed_or_dropped() {
     let db = Db::new().await;
     for queue in ["q", "other"] {
@@ -119,7 +120,7 @@ async fn a_pause_applies_to_one_queue_and_lasts_until_the_group_is_resumed_or_dr
     assert_eq!(pop_as(&db, "g").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_audit_log_records_pausing_and_resuming() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -133,7 +134,7 @@ async fn the_audit_log_records_pausing_and_resuming() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn several_dead_letters_with_the_same_failure_pause_the_group() {
     let db = Db::new().await;
     db.configure("q", AUTO_PAUSE).await;
@@ -157,7 +158,7 @@ async fn several_dead_letters_with_the_same_failure_pause_the_group() {
     assert_eq!(pause_state(&db, "g").await, "f|~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn failures_that_differ_only_in_numbers_count_together_even_if_discarded() {
     let db = Db::new().await;
     db.configure("q", AUTO_PAUSE).await;
@@ -175,7 +176,7 @@ async fn failures_that_differ_only_in_numbers_count_together_even_if_discarded()
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dead_letters_older_than_the_window_do_not_pause_the_group() {
     let db = Db::new().await;
     db.configure("q", AUTO_PAUSE).await;
@@ -190,18 +191,18 @@ async fn dead_letters_older_than_the_window_do_not_pause_the_group() {
     assert!(pause_state(&db, "g").await.starts_with("t|"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn undeliverable_messages_count_towards_an_automatic_pause() {
     let db = Db::new().await;
     db.configure("q", r#"{"autoPauseCount": 2, "maxDeliveries": 1}"#).await;
     db.push("q", "a b c").await;
     db.pop("'q', 'g', batch => 2, subscription_mode => 'all'").await;
     db.expire_leases().await;
-    assert_eq!(pop_as(&db, "g").await.ids, "c");
+    assert_eq!(db.pop_all("'q', 'g'").await, "c");
     assert!(pause_state(&db, "g").await.starts_with("t|2 dead letters"));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_committed_dead_letters_pause_the_group() {
     let db = Db::new().await;
     db.configure("q", r#"{"autoPauseCount": 1}"#).await;

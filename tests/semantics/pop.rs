@@ -1,8 +1,9 @@
 //! Popping: order of messages, leases and attempts.
 
-use crate::support::{Db, messages};
+use crate::support::{Db, LEASES, messages};
+use queen_tests::by_engine;
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn messages_are_delivered_in_order_from_the_first_unacknowledged_one() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -16,17 +17,19 @@ async fn messages_are_delivered_in_order_from_the_first_unacknowledged_one() {
     assert_eq!(db.pop("'q', batch => 2").await.ids, "e");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_returns_one_message_by_default() {
     let db = Db::new().await;
     db.push("q", "a b").await;
     assert_eq!(db.pop("'q'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn leased_messages_are_skipped_until_their_lease_expires() {
     let db = Db::new().await;
-    db.push("s.t", "a b").await;
+    // A parallel partition would deliver two expired messages separately.
+    let ids = by_engine("a b", "a");
+    db.push("s.t", ids).await;
     let calls = [
         "queen.pop('s.t', 'g', batch => 9, subscription_mode => 'all')",
         "queen.pop('s.t', 'g', batch => 9, partition => 'Default')",
@@ -36,7 +39,7 @@ async fn leased_messages_are_skipped_until_their_lease_expires() {
     let mut leases = vec![];
     for call in calls {
         let batch = db.pop_from(call).await;
-        assert_eq!(batch.ids, "a b", "{call}");
+        assert_eq!(batch.ids, ids, "{call}");
         for other in calls {
             assert_eq!(db.pop_from(other).await.ids, "", "{other}");
         }
@@ -48,7 +51,7 @@ async fn leased_messages_are_skipped_until_their_lease_expires() {
     assert_eq!(leases.len(), 4, "each pop has a new lease id");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_lease_expires_without_a_background_worker() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -61,7 +64,7 @@ async fn a_lease_expires_without_a_background_worker() {
     assert_eq!(db.ack(&batch, "a", "completed").await, crate::support::INVALID_LEASE);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_lease_time_is_that_of_the_call_or_of_the_queue() {
     let db = Db::new().await;
     db.push("pushed", "a").await;
@@ -81,15 +84,15 @@ async fn the_lease_time_is_that_of_the_call_or_of_the_queue() {
         let within = db
             .rows(&format!(
                 "SELECT c.expires_at BETWEEN clock.at + interval '{seconds} s' AND clock_timestamp() + interval '{seconds} s'
-                   FROM queen.cursor c JOIN queen.subscription s USING (gid) JOIN queen.queue q ON q.qid = s.qid, clock
-                  WHERE q.name = '{queue}' AND c.lease_id IS NOT NULL"
+                   FROM {LEASES} c JOIN queen.subscription s USING (gid) JOIN queen.queue q ON q.qid = s.qid, clock
+                  WHERE q.name = '{queue}'"
             ))
             .await;
         assert_eq!(within, "t", "{queue}{arguments}");
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn auto_ack_settles_the_messages_without_a_lease() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -101,7 +104,7 @@ async fn auto_ack_settles_the_messages_without_a_lease() {
     assert_eq!(db.pop("'q', batch => 2, auto_ack => true").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn auto_ack_after_an_expired_lease_resets_the_retry_count() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -114,7 +117,7 @@ async fn auto_ack_after_an_expired_lease_resets_the_retry_count() {
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "1|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rolled_back_pop_leaves_no_lease_and_is_no_attempt() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -132,7 +135,7 @@ async fn a_rolled_back_pop_leaves_no_lease_and_is_no_attempt() {
     assert_eq!(db.pop("'q', 'h', subscription_mode => 'all'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -153,7 +156,7 @@ async fn delivery_attempt_counts_the_deliveries_of_the_first_message() {
     assert_eq!(db.pop("'q'").await.attempt, 1, "a new message");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_smaller_redelivery_keeps_the_attempts_of_the_other_messages() {
     let db = Db::new().await;
     db.push("q", "a b c").await;
@@ -166,7 +169,7 @@ async fn a_smaller_redelivery_keeps_the_attempts_of_the_other_messages() {
     assert_eq!((rest.ids.as_str(), rest.attempt), ("b c", 2), "b was delivered once before");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_of_a_named_partition_ignores_max_partitions() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a").await;
@@ -177,7 +180,7 @@ async fn a_pop_of_a_named_partition_ignores_max_partitions() {
     assert_eq!(db.pop("'q', partition => 'no such'").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_a_pop_without_a_partition_creates_the_queue() {
     let db = Db::new().await;
     assert_eq!(db.pop("'a.b', 'g', partition => 'p'").await.ids, "");
@@ -201,7 +204,7 @@ async fn only_a_pop_without_a_partition_creates_the_queue() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_notice_tells_a_new_group_how_many_messages_it_skips() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a b").await;
@@ -220,7 +223,7 @@ async fn a_notice_tells_a_new_group_how_many_messages_it_skips() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_notice_tells_that_a_pop_has_created_the_queue_and_names_a_similar_one() {
     let db = Db::new().await;
     db.push("emails", "a").await;
@@ -233,7 +236,7 @@ async fn a_notice_tells_that_a_pop_has_created_the_queue_and_names_a_similar_one
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_notice_tells_once_that_messages_wait_for_the_only_partition() {
     let db = Db::new().await;
     let pop = "SELECT * FROM queen.pop('q');";
@@ -256,7 +259,7 @@ async fn a_notice_tells_once_that_messages_wait_for_the_only_partition() {
     assert_eq!(db.notices(pop), "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn there_is_no_notice_if_the_lease_contains_all_messages() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -264,7 +267,7 @@ async fn there_is_no_notice_if_the_lease_contains_all_messages() {
     assert_eq!(db.notices("SELECT * FROM queen.pop('q')"), "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_json_returns_the_payload_text_unchanged() {
     let db = Db::new().await;
     db.run(r#"SELECT queen.push_batch('[{"queue":"q","payload":{"b" : 1.50,"b":2},"transactionId":"a\"b"}]')"#).await;

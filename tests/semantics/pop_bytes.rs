@@ -36,7 +36,7 @@ fn counted_bytes(length: usize) -> usize {
 
 const OTHER_ARGUMENTS: &str = "auto_ack => true, subscription_mode => 'all'";
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_ends_before_the_message_that_does_not_fit() {
     let db = Db::new().await;
     push(&db, "p", &[100, 100, 100, 900, 10, 10]).await;
@@ -58,7 +58,7 @@ async fn a_pop_ends_before_the_message_that_does_not_fit() {
     assert_eq!(db.sqlstate("SELECT queen.pop_json('q', 'g', max_bytes => 0)").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_limit_applies_to_all_partitions_together() {
     let db = Db::new().await;
     for (partition, lengths) in [("a", &[100, 100][..]), ("b", &[500]), ("c", &[100])] {
@@ -81,7 +81,7 @@ async fn the_limit_applies_to_all_partitions_together() {
     assert_eq!(pop_all(&db, &matching).await, [vec![100, 100], vec![500], vec![100]]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_limit_applies_to_conflating_groups() {
     let db = Db::new().await;
     for partition in ["a", "b", "c"] {
@@ -92,7 +92,7 @@ async fn the_limit_applies_to_conflating_groups() {
 }
 
 /// Only a batch of one message may exceed the limit.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn with_any_limit_each_message_is_delivered_once_and_in_order() {
     let db = Db::new().await;
     let mut state = 7u64;

@@ -6,7 +6,7 @@ use queen_tests::shared_cluster;
 
 const ID: &str = "0190aaaa-0000-7000-8000-00000000000f";
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn process_once_is_true_once_for_each_consumer_and_tenant() {
     let db = Db::new().await;
     let once = |consumer: &str| format!("SELECT queen.process_once('{consumer}', '{ID}')");
@@ -20,7 +20,7 @@ async fn process_once_is_true_once_for_each_consumer_and_tenant() {
     assert_eq!(db.sqlstate("SELECT queen.process_once('a', NULL)").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_second_caller_waits_until_the_first_commits_or_rolls_back() {
     let name = shared_cluster().fresh_database().await;
     for (end, expected) in [("COMMIT", "f"), ("ROLLBACK", "t")] {
@@ -39,7 +39,7 @@ async fn a_second_caller_waits_until_the_first_commits_or_rolls_back() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintenance_removes_only_old_ids() {
     let db = Db::new().await;
     db.run("SELECT queen.process_once('c', gen_random_uuid()) FROM generate_series(1, 3)").await;

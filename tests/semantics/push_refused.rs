@@ -2,7 +2,7 @@
 
 use crate::support::{Db, quote};
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn json_null_is_a_payload_and_sql_null_is_not() {
     let db = Db::new().await;
     db.run(
@@ -21,7 +21,7 @@ async fn json_null_is_a_payload_and_sql_null_is_not() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_item_prevents_the_whole_push() {
     let db = Db::new().await;
     let long = "x".repeat(65_536);
@@ -43,7 +43,7 @@ async fn an_invalid_item_prevents_the_whole_push() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_transaction_id_may_have_65535_bytes() {
     let db = Db::new().await;
     let id = "é".repeat(32_767) + "x";
@@ -55,7 +55,7 @@ async fn a_transaction_id_may_have_65535_bytes() {
     assert_eq!(db.ack(&batch, &id, "completed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_payload_may_have_max_payload_bytes_but_not_more() {
     let db = Db::new().await;
     db.run("SET queen.max_payload_bytes = 100").await;
@@ -80,7 +80,7 @@ async fn a_payload_may_have_max_payload_bytes_but_not_more() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q')").await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_without_items_is_accepted() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.push_batch('[]')").await, "");
@@ -89,7 +89,7 @@ async fn a_push_without_items_is_accepted() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn push_many_needs_as_many_ids_as_payloads() {
     let db = Db::new().await;
     let state =
@@ -99,7 +99,7 @@ async fn push_many_needs_as_many_ids_as_payloads() {
 }
 
 /// The broker must check this itself, because it writes without PostgreSQL's executor.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_read_only_transaction_cannot_push_pop_or_acknowledge() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -124,7 +124,7 @@ async fn a_read_only_transaction_cannot_push_pop_or_acknowledge() {
 }
 
 /// A parallel worker does not commit, so the messages would be lost.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_in_a_parallel_worker_is_refused() {
     let db = Db::new().await;
     db.run(

@@ -12,7 +12,7 @@ fn partitions(status: &Value) -> String {
     names.collect::<Vec<_>>().join(" ")
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn partitions_are_listed_and_counted_by_the_delay_of_a_group() {
     let db = Db::new().await;
     for partition in ["a", "b1", "b2", "b", "c"] {
@@ -77,7 +77,7 @@ async fn partitions_are_listed_and_counted_by_the_delay_of_a_group() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn names_are_found_by_their_beginning() {
     let db = Db::new().await;
     for queue in ["Orders", "order_lines", "x"] {

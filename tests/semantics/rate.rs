@@ -14,7 +14,7 @@ async fn push_every_minute(db: &Db, partition: &str, n: i32) {
     .await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn rate_counts_the_messages_of_all_partitions_in_each_bucket() {
     let db = Db::new().await;
     db.run("SET timezone = 'UTC'").await;
@@ -36,7 +36,7 @@ async fn rate_counts_the_messages_of_all_partitions_in_each_bucket() {
     assert_eq!(db.rows("SELECT count(*) > 59, sum(messages) FROM queen.rate('q')").await, "t|0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn rate_refuses_unknown_queues_and_too_many_buckets() {
     let db = Db::new().await;
     db.push("q", "a").await;

@@ -16,7 +16,7 @@ async fn push_old_and_new(db: &Db, options: &str) {
     db.push("q", "d").await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn by_default_no_message_is_removed() {
     let db = Db::new().await;
     push_old_and_new(&db, "{}").await;
@@ -27,7 +27,7 @@ async fn by_default_no_message_is_removed() {
     assert_eq!(db.stored_ids("q").await, "a b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn retention_seconds_removes_old_messages_even_if_not_consumed() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -38,7 +38,7 @@ async fn retention_seconds_removes_old_messages_even_if_not_consumed() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_younger_than_the_limit_are_kept() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "retentionSeconds": 1005}"#).await;
@@ -47,7 +47,7 @@ async fn messages_younger_than_the_limit_are_kept() {
     assert_eq!(maintain(&db).await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn both_limits_apply_only_with_retention_enabled() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": false, "retentionSeconds": 500, "completedRetentionSeconds": 500}"#)
@@ -58,7 +58,7 @@ async fn both_limits_apply_only_with_retention_enabled() {
     assert_eq!(maintain(&db).await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn max_wait_time_removes_old_messages_even_if_leased() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"maxWaitTimeSeconds": 500}"#).await;
@@ -71,23 +71,23 @@ async fn max_wait_time_removes_old_messages_even_if_leased() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0", "removed messages do not become dead letters");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn completed_retention_removes_only_messages_settled_by_every_group() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
     assert_eq!(maintain(&db).await, "0", "there is no group yet");
     let fast = db.pop("'q', 'fast', batch => 9, subscription_mode => 'all'").await;
-    assert_eq!(db.ack(&fast, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&fast, "d", "completed").await, "ok released");
     let slow = db.pop("'q', 'slow', batch => 9, subscription_mode => 'all'").await;
     assert_eq!(maintain(&db).await, "0", "leased messages are not settled");
-    assert_eq!(db.ack(&slow, "b", "completed").await, "ok");
+    assert_eq!(db.ack_through(&slow, "b", "completed").await, "ok");
     assert_eq!(maintain(&db).await, "2", "slow has settled the first segment");
-    assert_eq!(db.ack(&slow, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&slow, "d", "completed").await, "ok released");
     assert_eq!(maintain(&db).await, "1", "c is removed, d is too young");
     assert_eq!(db.stored_ids("q").await, "d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn completed_retention_waits_for_a_subscribed_group_that_has_not_read_the_partition_yet() {
     let db = Db::new().await;
     db.push_to("q", "first", "x").await;
@@ -100,7 +100,7 @@ async fn completed_retention_waits_for_a_subscribed_group_that_has_not_read_the_
 }
 
 /// Regression: retention removed jobs from a new partition when all named groups had read them.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn completed_retention_waits_for_consumers_that_name_no_group() {
     let db = Db::new().await;
     db.push_to("q", "first", "x").await;
@@ -111,7 +111,7 @@ async fn completed_retention_waits_for_consumers_that_name_no_group() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "a b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_error_in_one_queue_does_not_stop_the_retention_of_others() {
     let db = Db::new().await;
     for queue in ["broken", "q"] {
@@ -121,13 +121,12 @@ async fn an_error_in_one_queue_does_not_stop_the_retention_of_others() {
     }
     // No function can read a queue with damaged options.
     db.run("UPDATE queen.queue SET options = '{\"retryLimit\": []}' WHERE name = 'broken'").await;
-    db.run("SET queen.automatic_maintenance = on").await;
     db.run("CALL queen.run_maintenance()").await;
     assert_eq!(db.stored_ids("q").await, "");
 }
 
 /// Regression: a group that had read one named partition prevented the removal of messages in all other partitions.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn completed_retention_does_not_wait_for_groups_that_read_only_other_partitions() {
     let db = Db::new().await;
     db.push_to("q", "other", "x").await;
@@ -139,7 +138,7 @@ async fn completed_retention_does_not_wait_for_groups_that_read_only_other_parti
 
 /// Regression: a group prevented the removal of messages older than its subscription until it had read a message of the
 /// partition.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn completed_retention_does_not_wait_for_groups_subscribed_after_the_messages() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
@@ -150,7 +149,7 @@ async fn completed_retention_does_not_wait_for_groups_subscribed_after_the_messa
     assert_eq!(db.pop("'q', 'new', batch => 9").await.ids, "e");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_segment_is_kept_until_all_its_messages_are_settled() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "completedRetentionSeconds": 500}"#).await;
@@ -159,7 +158,7 @@ async fn a_segment_is_kept_until_all_its_messages_are_settled() {
     assert_eq!(maintain(&db).await, "0", "b, in the same segment, is not settled");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_the_oldest_segments_of_a_partition_are_removed() {
     let db = Db::new().await;
     db.configure("q", r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -171,7 +170,7 @@ async fn only_the_oldest_segments_of_a_partition_are_removed() {
     assert_eq!(db.stored_ids("q").await, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_group_whose_next_messages_were_removed_continues_with_the_first_stored_one() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -195,7 +194,7 @@ async fn a_group_whose_next_messages_were_removed_continues_with_the_first_store
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn offsets_continue_after_all_messages_were_removed() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 500}"#).await;
@@ -203,7 +202,7 @@ async fn offsets_continue_after_all_messages_were_removed() {
         db.push("q", "a b").await;
         let batch = db.pop("'q', 'g', batch => 9, subscription_mode => 'all'").await;
         assert_eq!(batch.ids, "a b");
-        assert_eq!(db.ack(&batch, "b", "completed").await, "ok released");
+        assert_eq!(db.ack_through(&batch, "b", "completed").await, "ok released");
         db.age("q", 501).await;
         assert_eq!(maintain(&db).await, "2");
         let next = (round + 1) * 2;
@@ -216,7 +215,7 @@ async fn offsets_continue_after_all_messages_were_removed() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_emptied_partition_delivers_new_messages_to_old_and_new_groups() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxWaitTimeSeconds": 500}"#).await;
@@ -239,7 +238,7 @@ async fn an_emptied_partition_delivers_new_messages_to_old_and_new_groups() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn each_queue_and_partition_has_its_own_retention() {
     let db = Db::new().await;
     db.configure("q", r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -253,7 +252,7 @@ async fn each_queue_and_partition_has_its_own_retention() {
     assert_eq!(db.stored_ids("kept").await, "x");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintain_returns_what_it_removed_and_can_be_rolled_back() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -264,7 +263,7 @@ async fn maintain_returns_what_it_removed_and_can_be_rolled_back() {
     assert_eq!(db.stored_ids("q").await, "a b c d");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_concurrent_second_maintain_is_skipped() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -275,7 +274,7 @@ async fn a_concurrent_second_maintain_is_skipped() {
     assert_eq!(db.stored_ids("q").await, "d");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn after_removed_messages_a_lease_contains_only_delivered_ones() {
     let db = Db::new().await;
     push_old_and_new(&db, r#"{"retentionEnabled": true, "retentionSeconds": 500}"#).await;
@@ -290,7 +289,7 @@ async fn after_removed_messages_a_lease_contains_only_delivered_ones() {
 
 /// Maintenance and purging dead letters write to these tables. On a full disk, an empty table could not get its first
 /// page, and no space could be freed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn tables_that_are_written_to_free_space_have_a_page_from_the_start() {
     let db = Db::new().await;
     let without = "SELECT string_agg(c.relname, ' ') FROM pg_class c

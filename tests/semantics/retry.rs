@@ -1,14 +1,20 @@
 //! Retries: the pause after a failure, the time limit, and failures that are not retried.
 
 use crate::support::{Batch, Db, quote};
+use queen_tests::by_engine;
 
 const BACKOFF: &str = r#"{"retryBackoff": "exponential", "retryDelay": 600000, "retryMaxDelay": 2000000}"#;
+
+/// A subquery for the end of each pause. It is NULL for messages that need not wait.
+const PAUSES: &str = "(SELECT gid, pid, seq, not_before FROM queen.cursor
+                       UNION ALL SELECT gid, pid, 0, CASE WHEN lease_id IS NULL AND due_at > now() THEN due_at END
+                                   FROM queen.delivery)";
 
 /// Returns the remaining seconds of the pause in each partition, rounded to tens, or `~` if there is none.
 async fn pause_seconds(db: &Db, queue: &str) -> String {
     db.rows(&format!(
         "SELECT round(extract(epoch FROM c.not_before - clock_timestamp()), -1)
-           FROM (SELECT DISTINCT ON (c.gid, c.pid) c.* FROM queen.cursor c JOIN queen.subscription s USING (gid)
+           FROM (SELECT DISTINCT ON (c.gid, c.pid) c.* FROM {PAUSES} c JOIN queen.subscription s USING (gid)
                    JOIN queen.queue q ON q.qid = s.qid WHERE q.name = {} ORDER BY c.gid, c.pid, c.seq DESC) c",
         quote(queue)
     ))
@@ -25,6 +31,8 @@ async fn end_pauses(db: &Db) {
              UPDATE queen.ready SET due_at = t WHERE gid = c.gid AND pid = c.pid AND due_at = c.not_before;
              UPDATE queen.cursor SET not_before = t WHERE gid = c.gid AND pid = c.pid AND seq = c.seq;
            END LOOP;
+           UPDATE queen.ready SET due_at = t WHERE due_at > t AND pid IN (SELECT pid FROM queen.delivery);
+           UPDATE queen.delivery SET due_at = t WHERE lease_id IS NULL;
          END $$",
     )
     .await;
@@ -42,7 +50,7 @@ async fn pop_one(db: &Db) -> Batch {
     batch
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn the_pause_after_a_failure_doubles_up_to_the_maximum() {
     let db = Db::new().await;
     db.configure("q", BACKOFF).await;
@@ -72,7 +80,7 @@ async fn the_pause_after_a_failure_doubles_up_to_the_maximum() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn other_partitions_and_groups_do_not_pause() {
     let db = Db::new().await;
     db.configure("q", BACKOFF).await;
@@ -84,7 +92,7 @@ async fn other_partitions_and_groups_do_not_pause() {
     assert_eq!(db.pop("'q', 'h', subscription_mode => 'all', partition => 'one'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_fixed_pause_lasts_as_long_as_the_retry_delay() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryBackoff": "fixed", "retryDelay": 90000}"#).await;
@@ -102,7 +110,7 @@ async fn a_fixed_pause_lasts_as_long_as_the_retry_delay() {
     assert_eq!(pop_one(&db).await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn jitter_spreads_pauses_around_the_configured_one() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryBackoff": "fixed", "retryDelay": 1000000, "retryJitter": 0.5}"#).await;
@@ -122,7 +130,7 @@ async fn jitter_spreads_pauses_around_the_configured_one() {
     assert!(seconds.iter().any(|s| *s < 1000) && seconds.iter().any(|s| *s > 1000), "{seconds:?}");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn seek_and_completion_end_a_pause() {
     let db = Db::new().await;
     db.configure("q", BACKOFF).await;
@@ -152,7 +160,7 @@ async fn seek_and_completion_end_a_pause() {
     assert_eq!(pop_one(&db).await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_that_reports_a_failure_starts_the_pause() {
     let db = Db::new().await;
     let item = |b: &Batch| {
@@ -186,7 +194,7 @@ async fn every_function_that_reports_a_failure_starts_the_pause() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn a_message_pushed_during_a_pause_is_delivered_after_it() {
     let db = Db::new().await;
     db.configure("q", BACKOFF).await;
@@ -203,17 +211,18 @@ async fn a_message_pushed_during_a_pause_is_delivered_after_it() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.ready").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_max_elapsed_seconds_the_next_failure_is_final() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     db.configure("q", r#"{"maxElapsedSeconds": 60, "retryLimit": 100}"#).await;
-    db.push("q", "a b").await;
+    db.push("q", by_engine("a b", "a")).await;
     for _ in 0..2 {
         let batch = pop_one(&db).await;
         assert_eq!(db.ack(&batch, "a", "failed").await, "ok released");
     }
-    db.run("UPDATE queen.cursor SET failing_since = failing_since - interval '61 seconds'").await;
+    let table = by_engine("cursor", "delivery");
+    db.run(&format!("UPDATE queen.{table} SET failing_since = failing_since - interval '61 seconds'")).await;
     let batch = pop_one(&db).await;
     assert_eq!(db.ack(&batch, "a", "failed").await, "ok released dlq");
     assert_eq!(
@@ -223,12 +232,13 @@ async fn after_max_elapsed_seconds_the_next_failure_is_final() {
         .await,
         "a|retries_exhausted|2|t"
     );
+    db.push_if_parallel("q", "b").await;
     // The time starts again for the next message.
     let batch = pop_one(&db).await;
     assert_eq!(db.ack(&batch, "b", "failed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn failures_with_a_permanent_reason_or_class_are_not_retried() {
     let db = Db::new().await;
     db.configure("q", BACKOFF).await;
@@ -264,7 +274,7 @@ async fn failures_with_a_permanent_reason_or_class_are_not_retried() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_queues_rules_decide_which_failures_are_retried_unless_the_consumer_does() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -287,11 +297,11 @@ async fn the_queues_rules_decide_which_failures_are_retried_unless_the_consumer_
     assert_eq!(nack("no such account", "failed", "NULL").await, "t");
     assert_eq!(
         db.rows("SELECT reason, failure_class, error_code, retry_count, attempts FROM queen.dlq()").await,
-        "fatal|permanent|ACCOUNT|3|5"
+        by_engine("fatal|permanent|ACCOUNT|3|5", "fatal|permanent|ACCOUNT|3|4")
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_dead_letter_keeps_the_retry_policy_of_its_failure() {
     let db = Db::new().await;
     db.configure("q", r#"{"retryLimit": 0, "retryBackoff": "fixed", "retryJitter": 0.5, "maxDeliveries": 9}"#).await;
@@ -305,7 +315,7 @@ async fn a_dead_letter_keeps_the_retry_policy_of_its_failure() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn failures_with_other_reasons_and_classes_are_retried() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -330,7 +340,7 @@ async fn failures_with_other_reasons_and_classes_are_retried() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_dead_letters_a_permanent_failure_drops_the_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterQueue": false, "dlqAfterMaxRetries": false}"#).await;
@@ -346,31 +356,28 @@ async fn without_dead_letters_a_permanent_failure_drops_the_message() {
     assert_eq!(pop_one(&db).await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failure_with_the_code_retries_exhausted_is_final_and_counts_as_exhausted() {
-    for parallel in ["none", "all"] {
-        let db = Db::new().await;
-        db.configure("q", &format!(r#"{{"parallel": "{parallel}", "retryLimit": 50, "deadLetterTo": ".dead"}}"#)).await;
-        db.push("q", "a").await;
-        let batch = pop_one(&db).await;
-        let reason = "max attempts (1) exhausted after attempt 1: timeout";
-        let report = format!(r#"{{"class": "transient", "code": "retries_exhausted", "reason": "{reason}"}}"#);
-        let nack = format!("queen.nack('{}', 'a', 'timeout', reason => '{report}')", batch.lease);
-        assert_eq!(db.rows(&format!("SELECT success, dlq FROM {nack}")).await, "t|t", "{parallel}");
-        assert_eq!(
-            db.rows("SELECT reason, failure_class, error_code, error FROM queen.dlq('q')").await,
-            format!("{reason}|transient|retries_exhausted|timeout")
-        );
-        assert_eq!(db.rows("SELECT exhaustion_rate FROM queen.dlq_stats('q')").await, "1");
-        assert_eq!(
-            db.rows("SELECT headers ->> 'x-death-reason', headers ->> 'x-attempts' FROM queen.messages('q.dead')")
-                .await,
-            format!("{reason}|1")
-        );
-    }
+    let db = Db::new().await;
+    db.configure("q", r#"{"retryLimit": 50, "deadLetterTo": ".dead"}"#).await;
+    db.push("q", "a").await;
+    let batch = pop_one(&db).await;
+    let reason = "max attempts (1) exhausted after attempt 1: timeout";
+    let report = format!(r#"{{"class": "transient", "code": "retries_exhausted", "reason": "{reason}"}}"#);
+    let nack = format!("queen.nack('{}', 'a', 'timeout', reason => '{report}')", batch.lease);
+    assert_eq!(db.rows(&format!("SELECT success, dlq FROM {nack}")).await, "t|t");
+    assert_eq!(
+        db.rows("SELECT reason, failure_class, error_code, error FROM queen.dlq('q')").await,
+        format!("{reason}|transient|retries_exhausted|timeout")
+    );
+    assert_eq!(db.rows("SELECT exhaustion_rate FROM queen.dlq_stats('q')").await, "1");
+    assert_eq!(
+        db.rows("SELECT headers ->> 'x-death-reason', headers ->> 'x-attempts' FROM queen.messages('q.dead')").await,
+        format!("{reason}|1")
+    );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_delay_of_a_dead_letter_does_not_pause_its_partition() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -382,7 +389,7 @@ async fn the_delay_of_a_dead_letter_does_not_pause_its_partition() {
     assert_eq!(pop_one(&db).await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_delay_of_months_counts_the_days_of_the_following_months() {
     let db = Db::new().await;
     for months in 1..=6 {
@@ -391,7 +398,7 @@ async fn a_delay_of_months_counts_the_days_of_the_following_months() {
         let nack = format!("SELECT queen.nack('{lease}', 'a', delay => {delay})");
         let due = format!("max(not_before) BETWEEN now() + {delay} AND clock_timestamp() + {delay} + interval '1 min'");
         assert_eq!(
-            db.rows(&format!("{nack}; SELECT {due} FROM queen.cursor")).await.lines().last(),
+            db.rows(&format!("{nack}; SELECT {due} FROM {PAUSES} c")).await.lines().last(),
             Some("t"),
             "{delay}"
         );

@@ -34,7 +34,7 @@ async fn producers(db: &Db, queue: &str) -> String {
     db.rows(&format!("SELECT producer FROM queen.messages('{queue}') ORDER BY \"offset\"")).await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn push_batch_json_stores_the_producer_of_each_item() {
     let db = Db::new().await;
     let items = json!([{"queue": "q", "payload": 1, "producer": "ada"}, {"queue": "q", "payload": 2, "producer": null},
@@ -47,7 +47,7 @@ async fn push_batch_json_stores_the_producer_of_each_item() {
 }
 
 // Only the sidecar, which authenticates producers, may set this field. Otherwise a producer could use another's name.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn push_batch_ignores_the_field_producer() {
     let db = Db::new().await;
     let items =
@@ -57,7 +57,7 @@ async fn push_batch_ignores_the_field_producer() {
     assert_eq!(producers(&db, "q").await, "~\n~\n~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_producer_is_refused() {
     let db = Db::new().await;
     for producer in ["5", "{}", r#""a\u0000b""#, r#""a\nb""#] {
@@ -73,7 +73,7 @@ async fn an_invalid_producer_is_refused() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn transaction_json_stores_the_producer_of_its_pushes() {
     let db = Db::new().await;
     db.push("in", "a").await;
@@ -109,7 +109,7 @@ async fn transaction_json_stores_the_producer_of_its_pushes() {
     assert_eq!(producers(&db, "out").await, "ada\nada\n~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn invalid_operations_are_refused_with_the_messages_of_the_queen_mq_api() {
     let db = Db::new().await;
     let push = json!({"type": "push", "queue": "q"});
@@ -127,7 +127,7 @@ async fn invalid_operations_are_refused_with_the_messages_of_the_queen_mq_api() 
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn ack_many_json_settles_each_request_separately_and_keeps_their_order() {
     let db = Db::new().await;
     let mut batches = Vec::new();
@@ -185,7 +185,7 @@ async fn ack_many_json_settles_each_request_separately_and_keeps_their_order() {
     assert_eq!(ack_many(&db, &json!([])).await, json!([]));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn requests_are_settled_in_order() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -198,7 +198,7 @@ async fn requests_are_settled_in_order() {
 }
 
 // The sidecar returns these results to clients that sent one batch each.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn ack_many_json_returns_the_same_results_as_ack_batch_json() {
     let malformed = json!([{"transactionId": "a"}, {"transactionId": "a", "partitionId": "x"}, {},
                          {"transactionId": "a", "partitionId": "0190aaaa-0000-7000-8000-00000000000f", "leaseId": "x"}]);
@@ -244,7 +244,7 @@ async fn ack_many_json_returns_the_same_results_as_ack_batch_json() {
     assert_eq!(results(true).await, results(false).await);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_malformed_request_is_named_in_the_error_and_nothing_is_settled() {
     let db = Db::new().await;
     db.push("q", "a").await;

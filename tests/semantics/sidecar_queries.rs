@@ -120,7 +120,7 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
     ]
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
     let (db, partition) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -148,7 +148,7 @@ async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
     assert_eq!(tested, files, "all_queries must contain every file");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_query_works_in_an_empty_database() {
     let db = Db::new().await;
     let session = sidecar_session(&db).await;
@@ -159,7 +159,7 @@ async fn every_query_works_in_an_empty_database() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_query_queue_counts_for_the_group_that_is_furthest_behind() {
     let (db, _) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -191,7 +191,7 @@ async fn the_query_queue_counts_for_the_group_that_is_furthest_behind() {
     assert_eq!(overview["lag"]["offset"], json!({"avg": 2, "median": 1, "min": 1, "max": 2}));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_query_depth_counts_for_one_group_even_if_it_is_unknown() {
     let (db, _) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -208,7 +208,7 @@ async fn the_query_depth_counts_for_one_group_even_if_it_is_unknown() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn queries_return_payloads_unchanged() {
     let (db, partition) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -226,7 +226,7 @@ async fn queries_return_payloads_unchanged() {
     assert!(query_text(&session, "traces", &format!("'{partition}', 'a'")).await.contains(r#"{"k":  1}"#));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn queries_return_deeply_nested_payloads_and_the_data_beside_them() {
     let db = Db::new().await;
     let payload = format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000));
@@ -282,7 +282,7 @@ async fn lists_contain_at_most_8_mib_of_payloads() {
     assert_eq!(has_payload, [true, false, false]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn listed_messages_have_their_position_status_and_lease() {
     let (db, _) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -336,7 +336,7 @@ async fn listed_messages_have_their_position_status_and_lease() {
     assert_eq!(query_json(&session, "messages", day).await["total"], 4);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_removed_message_is_still_returned_if_it_is_a_dead_letter() {
     let (db, partition) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -351,6 +351,8 @@ async fn a_removed_message_is_still_returned_if_it_is_a_dead_letter() {
     db.configure("shop.eu", r#"{"retentionEnabled": true, "retentionSeconds": 60}"#).await;
     db.age("shop.eu", 3600).await;
     db.expire_leases().await;
+    // In a parallel partition, the age of a message counts from the end of its lease.
+    db.run("UPDATE queen.delivery SET due_at = due_at - interval '1 hour'").await;
     db.run("SELECT queen.maintain()").await;
     assert_eq!(db.stored_ids("shop.eu").await, "");
     let mut removed = query_json(&session, "message", &format!("'{partition}', 'a', false")).await;
@@ -365,7 +367,7 @@ async fn a_removed_message_is_still_returned_if_it_is_a_dead_letter() {
     assert_eq!(removed, stored);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dlq_finds_dead_letters_by_partition_and_transaction_id() {
     let (db, partition) = db_with_messages().await;
     let other = db.pop("'shop.eu', 'h', partition => 'ada', subscription_mode => 'all'").await;
@@ -386,7 +388,7 @@ async fn dlq_finds_dead_letters_by_partition_and_transaction_id() {
     assert_eq!(query_text(&session, "dlq_newest", &format!("'{partition}', 'a'")).await, newest);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn groups_have_their_lag_by_partition_and_in_total() {
     let (db, _) = db_with_messages().await;
     let session = sidecar_session(&db).await;
@@ -441,7 +443,7 @@ async fn groups_have_their_lag_by_partition_and_in_total() {
     assert!(lagging[0]["time_lag_seconds"].as_f64() >= Some(600.0), "{lagging}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn expired_leases_are_not_counted() {
     let (db, _) = db_with_messages().await;
     db.expire_leases().await;
@@ -454,7 +456,7 @@ async fn expired_leases_are_not_counted() {
     assert_eq!(db.rows(leases).await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn set_subscription_changes_only_the_start_of_unread_partitions() {
     let db = Db::new().await;
     for (queue, partition, id) in [("q", "p", "a"), ("q", "r", "b"), ("other", "p", "c")] {
@@ -482,7 +484,7 @@ async fn set_subscription_changes_only_the_start_of_unread_partitions() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn counts_of_groups_and_queues_are_the_sums_of_their_partitions() {
     let db = Db::new().await;
     for partition in ["a", "b", "c"] {
@@ -517,7 +519,7 @@ async fn db_with_groups() -> Db {
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn partition_list_returns_the_same_as_the_views() {
     let db = db_with_groups().await;
     let columns = "partition, partition_id, created_at, log_start, last_offset, last_write_at, oldest_message_at, pending, processing";
@@ -554,7 +556,7 @@ async fn partition_list_returns_the_same_as_the_views() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn depths_returns_the_same_as_the_views() {
     let db = db_with_groups().await;
     let queues = "SELECT queue, partitions, messages, pending, processing, oldest_pending_at FROM";
@@ -574,7 +576,7 @@ async fn depths_returns_the_same_as_the_views() {
     assert_eq!(db.rows(&format!("{ready} = 'done'")).await, "1|4");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn partitions_are_listed_in_pages() {
     let db = db_with_groups().await;
     let session = sidecar_session(&db).await;
@@ -606,7 +608,7 @@ async fn partitions_are_listed_in_pages() {
     assert_eq!((keys(&rest).as_str(), names(&rest["q"]).as_str(), &rest["q"]["next"]), ("q", "cd", &json!(null)));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_can_be_limited_to_some_partitions() {
     let db = db_with_groups().await;
     let found = async |arguments: &str| {
@@ -624,7 +626,7 @@ async fn messages_can_be_limited_to_some_partitions() {
 
 /// PostgreSQL plans a parallel query if one of its tables is large. These functions take new snapshots, which PostgreSQL
 /// refuses during such a query.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn counts_work_in_queries_that_postgresql_would_run_in_parallel() {
     let db = Db::new().await;
     crate::support::push_and_file_dead_letter(&db, "g").await;

@@ -13,7 +13,7 @@ async fn first_item(db: &Db) -> Value {
     query_json(db, "SELECT queen.status() -> 'attention' -> 0").await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_empty_database_needs_no_attention() {
     let db = Db::new().await;
     let status = query_json(&db, "SELECT queen.status()").await;
@@ -21,7 +21,7 @@ async fn an_empty_database_needs_no_attention() {
     assert_eq!((&status["attention"], &status["groups"], &status["more"]), (&json!([]), &json!([]), &json!(0)));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn each_problem_appears_until_it_is_solved() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g").await;
@@ -53,7 +53,7 @@ async fn each_problem_appears_until_it_is_solved() {
     assert_eq!(kinds(&db).await, "behind no_reader");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn groups_are_sorted_by_trouble_and_limited() {
     let db = Db::new().await;
     for queue in ["a", "b", "c", "unread"] {

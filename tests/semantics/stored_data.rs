@@ -14,14 +14,14 @@ async fn file(db: &Db, queue: &str) {
     assert_eq!(db.ack_with(&batch, &batch.ids, "dlq", &batch.lease, "'boom'").await, "ok released dlq");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_runbook_may_be_any_text() {
     let db = Db::new().await;
     let configure = r#"SELECT queen.configure('q', '{"runbook": "wiki/orders"}') ->> 'runbook'"#;
     assert_eq!(db.rows(configure).await, "wiki/orders");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_queue_works_with_stored_options_that_configure_refuses() {
     let db = Db::new().await;
     db.configure("q", "{}").await;
@@ -37,7 +37,7 @@ async fn a_queue_works_with_stored_options_that_configure_refuses() {
     assert_eq!(db.rows("SELECT queen.drop_queue('q')").await, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn stored_rules_and_paths_apply_although_configure_refuses_their_list() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterPayload": "redact"}"#).await;
@@ -50,7 +50,7 @@ async fn stored_rules_and_paths_apply_although_configure_refuses_their_list() {
     assert_eq!(db.rows(dead_letter).await, "BOOM|7|[REDACTED]");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_error_about_damaged_options_does_not_quote_them() {
     let db = Db::new().await;
     db.configure("q", "{}").await;
@@ -78,7 +78,7 @@ async fn audit_as_replay(db: &Db, transaction_id: &str) {
     .await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_replay_without_the_flag_keeps_its_hops_if_it_is_audited_and_older_than_the_update() {
     let db = Db::new().await;
     for id in ["dlq:old", "repair:old", "other:old"] {
@@ -99,7 +99,7 @@ async fn a_replay_without_the_flag_keeps_its_hops_if_it_is_audited_and_older_tha
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_copy_without_the_flag_is_not_copied_again_if_it_is_older_than_the_update() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterTo": "copies"}"#).await;

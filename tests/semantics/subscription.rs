@@ -2,7 +2,7 @@
 
 use crate::support::Db;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_named_group_starts_with_new_messages_by_default() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -11,14 +11,14 @@ async fn a_named_group_starts_with_new_messages_by_default() {
     assert_eq!(db.pop("'q', 'g', batch => 9").await.ids, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn mode_all_starts_with_the_first_stored_message() {
     let db = Db::new().await;
     db.push("q", "a b").await;
     assert_eq!(db.pop("'q', 'g', batch => 9, subscription_mode => 'all'").await.ids, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn modes_have_several_spellings_and_ignore_case_and_spaces() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -29,7 +29,7 @@ async fn modes_have_several_spellings_and_ignore_case_and_spaces() {
     assert_eq!(db.pop("'q', 'all', subscription_mode => ' All '").await.ids, "old");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_mode_or_time_is_refused_and_subscribes_no_group() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -54,7 +54,7 @@ async fn an_invalid_mode_or_time_is_refused_and_subscribes_no_group() {
 }
 
 /// Regression: pops without a group ignored an invalid mode or time.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_mode_or_time_is_refused_in_queue_mode_too() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -64,7 +64,7 @@ async fn an_invalid_mode_or_time_is_refused_in_queue_mode_too() {
     assert_eq!(state, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn queue_mode_always_starts_with_the_first_stored_message() {
     let db = Db::new().await;
     db.push("q", "a b").await;
@@ -75,7 +75,7 @@ async fn queue_mode_always_starts_with_the_first_stored_message() {
     assert_eq!(db.pop("'r', NULL, partition => 'Default', subscription_mode => 'new'").await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn subscription_from_starts_with_the_first_segment_stored_at_or_after_it() {
     let db = Db::new().await;
     for ids in ["a b", "c d", "e"] {
@@ -112,7 +112,7 @@ async fn subscription_from_starts_with_the_first_segment_stored_at_or_after_it()
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn subscription_from_now_means_mode_new() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -124,7 +124,7 @@ async fn subscription_from_now_means_mode_new() {
     assert_eq!(db.pop("'q', 'g0', batch => 9").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn only_the_first_pop_sets_the_subscription() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -138,7 +138,7 @@ async fn only_the_first_pop_sets_the_subscription() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn partitions_created_later_are_always_read_from_their_start() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -153,7 +153,7 @@ async fn partitions_created_later_are_always_read_from_their_start() {
     assert_eq!(db.pop("'q', 'new', batch => 9, max_partitions => 0").await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_of_a_partition_that_does_not_exist_yet_subscribes_the_group() {
     let db = Db::new().await;
     db.push("q", "old").await;
@@ -163,7 +163,7 @@ async fn a_pop_of_a_partition_that_does_not_exist_yet_subscribes_the_group() {
     assert_eq!(db.pop("'q', 'g', partition => 'Default'").await.ids, "", "old was pushed before the group subscribed");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_without_messages_subscribes_the_group() {
     let db = Db::new().await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "");
@@ -175,7 +175,7 @@ async fn a_pop_without_messages_subscribes_the_group() {
     assert_eq!(ids, ["a", "b"]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_of_a_named_partition_uses_its_own_mode_unless_the_group_is_subscribed() {
     let db = Db::new().await;
     db.push_to("q", "p1", "a").await;
@@ -187,7 +187,7 @@ async fn a_pop_of_a_named_partition_uses_its_own_mode_unless_the_group_is_subscr
     assert_eq!(db.pop("'q', 'stored', partition => 'p1', subscription_mode => 'all'").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_default_mode_can_be_configured() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -198,7 +198,7 @@ async fn the_default_mode_can_be_configured() {
     assert_eq!(db.pop("'q', 'i'").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rolled_back_first_pop_does_not_subscribe_the_group() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -207,7 +207,7 @@ async fn a_rolled_back_first_pop_does_not_subscribe_the_group() {
     assert_eq!(db.pop("'q', 'g', subscription_mode => 'all'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_group_gets_each_of_many_partitions_once() {
     let db = Db::new().await;
     db.run("SELECT count(*) FROM generate_series(1, 700) n CROSS JOIN queen.push('q', '1', partition => 'p' || n)")

@@ -3,7 +3,7 @@
 //! Tests compare the result of a query as text: one line per row, columns separated by `|`, NULL as `~`.
 
 pub use queen_tests::session::quote;
-use queen_tests::{Client, SUPERUSER, shared_cluster};
+use queen_tests::{Client, Engine, SUPERUSER, shared_cluster};
 use tokio_postgres::SimpleQueryMessage;
 
 /// A session in a database of its own.
@@ -94,6 +94,14 @@ impl Db {
         self.push_to(queue, "Default", ids).await;
     }
 
+    /// Pushes messages only on the parallel engine. It does not hold later messages back while one is retried, so a
+    /// test pushes them afterwards.
+    pub async fn push_if_parallel(&self, queue: &str, ids: &str) {
+        if Engine::current() == Some(Engine::Parallel) {
+            self.push(queue, ids).await;
+        }
+    }
+
     pub async fn push_to(&self, queue: &str, partition: &str, ids: &str) {
         let ids: Vec<String> = ids.split_whitespace().map(quote).collect();
         let payloads: Vec<String> = (0..ids.len()).map(|n| format!("'{n}'")).collect();
@@ -110,6 +118,19 @@ impl Db {
     /// Calls `queen.pop` with these arguments, written as in SQL.
     pub async fn pop(&self, arguments: &str) -> Batch {
         self.pop_from(&format!("queen.pop({arguments})")).await
+    }
+
+    /// Returns the transaction ids that one pop gets from an ordered partition. A parallel partition needs several
+    /// pops, because it delivers the messages of an expired lease one by one.
+    pub async fn pop_all(&self, arguments: &str) -> String {
+        let mut ids = self.pop(arguments).await.ids;
+        while Engine::current() == Some(Engine::Parallel) {
+            match self.pop(arguments).await.ids.as_str() {
+                "" => break,
+                more => ids = format!("{ids} {more}"),
+            }
+        }
+        ids
     }
 
     /// Calls a function that pops, such as `queen.pop_matching('shop')`.
@@ -139,6 +160,16 @@ impl Db {
     /// Acknowledges one message of a batch with its lease id. Returns the verdict, see [`verdict_columns`].
     pub async fn ack(&self, batch: &Batch, id: &str, status: &str) -> String {
         self.ack_with(batch, id, status, &batch.lease, "NULL").await
+    }
+
+    /// As [`Self::ack`], and completes the earlier messages of the batch, which the ordered engine does by itself.
+    pub async fn ack_through(&self, batch: &Batch, id: &str, status: &str) -> String {
+        if Engine::current() == Some(Engine::Parallel) {
+            for earlier in batch.ids.split(' ').take_while(|earlier| *earlier != id) {
+                self.ack(batch, earlier, "completed").await;
+            }
+        }
+        self.ack(batch, id, status).await
     }
 
     /// As [`Self::ack`], but without a lease id.
@@ -228,10 +259,19 @@ impl Db {
     }
 
     /// Returns the group's cursor in each partition: last committed offset, retry counter, whether a lease exists.
+    /// In a parallel partition, the first two describe the oldest message that is not settled.
     pub async fn cursor(&self, queue: &str, group: &str) -> String {
         self.rows(&format!(
-            "SELECT DISTINCT ON (c.pid) c.committed, c.retries, c.lease_id IS NOT NULL
-               FROM queen.cursor c JOIN queen.subscription s USING (gid) JOIN queen.queue q ON q.qid = s.qid
+            "WITH c AS (
+               SELECT gid, pid, seq, committed, retries, lease_id IS NOT NULL AS leased FROM queen.cursor
+               UNION ALL
+               SELECT gid, pid, seq, coalesce(d.first - 1, upto), coalesce(d.failures[1], 0), d.leases > 0
+                 FROM queen.parallel_cursor p, LATERAL (
+                   SELECT min(first_offset) AS first, array_agg(failures ORDER BY first_offset) AS failures,
+                          count(lease_id) AS leases
+                     FROM queen.delivery WHERE gid = p.gid AND pid = p.pid) d)
+             SELECT DISTINCT ON (c.pid) c.committed, c.retries, c.leased
+               FROM c JOIN queen.subscription s USING (gid) JOIN queen.queue q ON q.qid = s.qid
               WHERE q.name = {} AND s.name = {} ORDER BY c.pid, c.seq DESC",
             quote(queue),
             quote(group)
@@ -302,6 +342,10 @@ pub fn ack_items(batch: &Batch, items: &[(&str, &str)]) -> String {
         .collect();
     serde_json::Value::Array(items).to_string()
 }
+
+/// A subquery with a row for each leased batch of an ordered partition, and each leased range of a parallel one.
+pub const LEASES: &str = "(SELECT gid, lease_id, expires_at FROM queen.cursor WHERE lease_id IS NOT NULL
+                           UNION ALL SELECT gid, lease_id, due_at FROM queen.delivery WHERE lease_id IS NOT NULL)";
 
 // Verdicts of refused acknowledgments.
 pub const INVALID_LEASE: &str = "no: invalid or expired lease";

@@ -2,6 +2,7 @@
 //! with a clear error.
 
 use crate::support::Db;
+use queen_tests::by_engine;
 
 const TABLES: [&str; 5] = ["segment", "partition", "cursor", "ready", "transaction_id"];
 
@@ -19,35 +20,41 @@ async fn push_pop_and_ack_unverified(db: &Db) {
 }
 
 /// pg_repack uses such triggers to copy changes of a table. If they did not fire, it would lose messages.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_triggers_fire_for_each_row_that_is_inserted_or_deleted() {
     let db = Db::new().await;
+    let tables = TABLES.map(|table| if table == "cursor" { by_engine(table, "parallel_cursor") } else { table });
     db.run(
         "CREATE TABLE change (relation name, operation text);
          CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
            BEGIN INSERT INTO change VALUES (TG_TABLE_NAME, TG_OP); RETURN NULL; END $$",
     )
     .await;
-    for table in TABLES {
+    for table in tables {
         db.run(&format!(
             "CREATE TRIGGER note AFTER INSERT OR DELETE ON queen.{table} FOR EACH ROW EXECUTE FUNCTION note()"
         ))
         .await;
     }
     push_pop_and_ack(&db).await;
-    for table in TABLES {
+    for table in tables {
         let recorded = format!(
             "SELECT count(*) FILTER (WHERE operation = 'INSERT') - count(*) FILTER (WHERE operation = 'DELETE') > 0,
                     count(*) FILTER (WHERE operation = 'INSERT') - count(*) FILTER (WHERE operation = 'DELETE')
                     = (SELECT count(*) FROM queen.{table})
                FROM change WHERE relation = '{table}'"
         );
+        if table == "ready" && by_engine(false, true) {
+            // The hint of a parallel partition may stay until the next pop.
+            assert!(db.rows(&recorded).await.ends_with("|t"));
+            continue;
+        }
         let expected = if table == "ready" { "f|t" } else { "t|t" };
         assert_eq!(db.rows(&recorded).await, expected, "{table}");
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn partial_and_expression_indexes_are_maintained() {
     let db = Db::new().await;
     db.run(
@@ -65,7 +72,7 @@ async fn partial_and_expression_indexes_are_maintained() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.subscription WHERE name = 'g'").await, "2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn added_columns_are_null() {
     let db = Db::new().await;
     for table in TABLES {
@@ -83,7 +90,7 @@ async fn added_columns_are_null() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn verify_and_status_report_an_added_column_of_any_table_with_the_remedy() {
     let db = Db::new().await;
     let attention = "SELECT a ->> 'kind', a ->> 'text' FROM json_array_elements(queen.status() -> 'attention') a";
@@ -100,7 +107,7 @@ async fn verify_and_status_report_an_added_column_of_any_table_with_the_remedy()
     assert_eq!(db.rows(attention).await, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_fails_if_a_trigger_constraint_or_column_could_lose_messages() {
     let db = Db::new().await;
     db.run("CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'").await;
@@ -132,7 +139,7 @@ async fn a_push_fails_if_a_trigger_constraint_or_column_could_lose_messages() {
 
 /// After a TRUNCATE, offsets would start at 0 again. Groups that had read to offset 99 would miss the next 100
 /// messages.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn tables_of_the_broker_cannot_be_truncated() {
     let db = Db::new().await;
     let tables = db

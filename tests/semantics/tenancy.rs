@@ -13,7 +13,7 @@ async fn two_tenants() -> (Db, Db) {
     (ours, theirs)
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_setting_queen_tenant_selects_the_tenant() {
     let (ours, theirs) = two_tenants().await;
     assert_eq!(ours.rows("SELECT queen.current_tenant()").await, "00000000-0000-0000-0000-000000000001");
@@ -31,7 +31,7 @@ async fn the_setting_queen_tenant_selects_the_tenant() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_same_names_in_two_tenants_are_two_queues() {
     let (ours, theirs) = two_tenants().await;
     ours.push("q", "a b").await;
@@ -46,7 +46,7 @@ async fn the_same_names_in_two_tenants_are_two_queues() {
     assert_eq!(ours.stored_ids("q").await, "a b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_belongs_to_the_tenant_at_the_time_of_the_call() {
     let ours = Db::new().await;
     ours.run(&format!("BEGIN; SELECT queen.push('q', '1', transaction_id => 'a'); SET LOCAL queen.tenant = '{OTHER}'; SELECT queen.push('q', '1', transaction_id => 'b'); COMMIT")).await;
@@ -55,7 +55,7 @@ async fn a_push_belongs_to_the_tenant_at_the_time_of_the_call() {
     assert_eq!(ours.stored_ids("q").await, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_list_and_view_contains_only_data_of_the_own_tenant() {
     let (ours, theirs) = two_tenants().await;
     ours.push("s.t", "a b").await;
@@ -103,7 +103,7 @@ async fn check_treated_as_unknown(theirs: &Db, sql: impl Fn(&str) -> String, for
     assert_eq!(foreign_result.replace(&id, "<id>"), unknown_result, "{shown}");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
     let (ours, theirs) = two_tenants().await;
     ours.push("q", "a b c").await;
@@ -155,11 +155,11 @@ async fn every_function_treats_an_id_of_another_tenant_as_unknown() {
     // None of the calls had an effect.
     assert_eq!(ours.cursor("q", "__QUEUE_MODE__").await.lines().next().unwrap(), "0|0|t");
     assert_eq!(ours.rows("SELECT count(*) FROM queen.dlq()").await, "1");
-    assert_eq!(ours.ack(&batch, "c", "completed").await, "ok released");
+    assert_eq!(ours.ack_through(&batch, "c", "completed").await, "ok released");
     assert_eq!(theirs.stored_ids("q").await, "x");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn names_of_another_tenant_are_treated_as_unknown() {
     let (ours, theirs) = two_tenants().await;
     ours.push("q", "a").await;
@@ -192,7 +192,7 @@ async fn names_of_another_tenant_are_treated_as_unknown() {
     assert_eq!(ours.rows("SELECT count(*) FROM queen.consumer_groups").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn maintenance_removes_only_messages_of_the_own_tenant() {
     let (ours, theirs) = two_tenants().await;
     for db in [&ours, &theirs] {
@@ -205,7 +205,7 @@ async fn maintenance_removes_only_messages_of_the_own_tenant() {
     assert_eq!(theirs.stored_ids("q").await, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn conditions_of_a_query_are_not_evaluated_on_rows_of_another_tenant() {
     let (ours, theirs) = two_tenants().await;
     ours.push("secret name", "a").await;

@@ -21,7 +21,7 @@ impl Db {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_stored_exactly_as_pushed_once_its_time_has_come() {
     let db = Db::new().await;
     let trace = "0190aaaa-0000-7000-8000-00000000000f";
@@ -50,7 +50,7 @@ async fn a_message_is_stored_exactly_as_pushed_once_its_time_has_come() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn no_message_is_stored_before_its_time() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', transaction_id => n::text, delay => n * interval '10 ms') FROM generate_series(-1, 20) n").await;
@@ -61,7 +61,7 @@ async fn no_message_is_stored_before_its_time() {
     assert_eq!(db.rows(stored).await, "22|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rollback_also_undoes_scheduling_and_cancelling() {
     let db = Db::new().await;
     db.run("BEGIN; SELECT queen.push('q', '1', delay => '0'); ROLLBACK").await;
@@ -71,7 +71,7 @@ async fn a_rollback_also_undoes_scheduling_and_cancelling() {
     assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_push_with_the_same_timer_key_replaces_the_message() {
     let db = Db::new().await;
     let push = |payload: i32, transaction_id: &str| {
@@ -93,7 +93,7 @@ async fn a_push_with_the_same_timer_key_replaces_the_message() {
     assert_eq!(db.rows("SELECT (queen.timer('q', 'k')).message_id").await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_redacted_scheduled_message_hides_what_dead_letters_hide() {
     let db = Db::new().await;
     db.run(
@@ -110,7 +110,7 @@ async fn a_redacted_scheduled_message_hides_what_dead_letters_hide() {
     assert_eq!(db.rows(&read.replace(", redacted => true", "")).await, whole);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_without_a_timer_key_do_not_replace_each_other() {
     let db = Db::new().await;
     let id = db.rows("SELECT message_id FROM queen.push('q', '1', delay => '1 hour')").await;
@@ -120,7 +120,7 @@ async fn messages_without_a_timer_key_do_not_replace_each_other() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.timers").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn messages_of_a_partition_are_stored_in_the_order_of_their_times() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', transaction_id => 'late', delay => '2 hours')").await;
@@ -132,7 +132,7 @@ async fn messages_of_a_partition_are_stored_in_the_order_of_their_times() {
     assert_eq!(db.stored_ids("q").await, expected.join(" "));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_scheduled_duplicate_is_dropped_and_counted() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', transaction_id => 't', delay => '0')").await;
@@ -146,7 +146,6 @@ async fn a_scheduled_duplicate_is_dropped_and_counted() {
 #[tokio::test]
 async fn a_scheduled_message_creates_its_queue_with_the_defaults_of_the_api_that_scheduled_it() {
     let db = Db::new().await;
-    db.run("SET queen.default_parallel = 'default'").await;
     let timers =
         r#"[{"op": "schedule", "queue": "NAME", "timerKey": "k", "delayMs": 0, "txn": "t", "payload": "MQ=="}]"#;
     for (function, arguments, defaults) in [
@@ -162,7 +161,7 @@ async fn a_scheduled_message_creates_its_queue_with_the_defaults_of_the_api_that
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn dropping_a_queue_cancels_its_timers() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', delay => '0'), queen.push('other', '1', delay => '0')").await;
@@ -171,7 +170,7 @@ async fn dropping_a_queue_cancels_its_timers() {
     assert_eq!(db.rows("SELECT queue FROM queen.queues").await, "other");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_encrypted_queue_stores_no_plain_text_and_waits_for_its_key() {
     let db = Db::new().await;
     let key = "SET queen.encryption_keys = 'k:000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f'";
@@ -201,7 +200,7 @@ async fn an_encrypted_queue_stores_no_plain_text_and_waits_for_its_key() {
     );
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn invalid_schedules_are_refused() {
     let db = Db::new().await;
     for (arguments, state) in [
@@ -220,7 +219,7 @@ async fn invalid_schedules_are_refused() {
     assert_eq!(db.sqlstate("BEGIN; CALL queen.run_timers()").await, "25001");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn no_message_is_stored_while_fire_timers_is_off() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', deliver_at => '-infinity'); SET queen.fire_timers = off").await;
@@ -230,7 +229,7 @@ async fn no_message_is_stored_while_fire_timers_is_off() {
     assert_eq!(db.rows("SELECT messages FROM queen.queues").await, "1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn tenants_have_their_own_timers_and_share_each_batch() {
     const OTHER: &str = "SET queen.tenant = '00000000-0000-0000-0000-0000000000b2'";
     let db = Db::new().await;
@@ -248,7 +247,7 @@ async fn tenants_have_their_own_timers_and_share_each_batch() {
     assert_eq!(db.rows("SELECT messages FROM queen.queues").await, "3000");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn waiting_consumers_store_due_messages_if_no_background_worker_runs() {
     let db = Db::new().await;
     db.configure("q", "{}").await;
@@ -258,7 +257,7 @@ async fn waiting_consumers_store_due_messages_if_no_background_worker_runs() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_transaction_schedules_and_cancels_only_as_a_whole() {
     let db = Db::new().await;
     let schedule =

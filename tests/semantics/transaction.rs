@@ -1,6 +1,7 @@
 //! `queen.transaction` runs several pushes and acknowledgments together, or none of them.
 
 use crate::support::{Batch, Db, quote};
+use queen_tests::by_engine;
 use serde_json::{Value, json};
 
 async fn transaction(db: &Db, operations: Value) -> Value {
@@ -18,7 +19,7 @@ fn ack(batch: &Batch, id: &str) -> Value {
     json!({"type": "ack", "transactionId": id, "partitionId": batch.partition_id, "leaseId": batch.lease, "consumerGroup": batch.group})
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn results_of_pushes_and_acks_are_in_the_order_of_the_operations() {
     let db = Db::new().await;
     let batch = lease_one(&db).await;
@@ -43,7 +44,7 @@ async fn results_of_pushes_and_acks_are_in_the_order_of_the_operations() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('out')").await, "3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn operations_may_be_an_array_and_the_payload_defaults_to_an_empty_object() {
     let db = Db::new().await;
     let response = transaction(
@@ -55,7 +56,7 @@ async fn operations_may_be_an_array_and_the_payload_defaults_to_an_empty_object(
     assert_eq!(db.rows("SELECT payload_text FROM queen.messages('out') ORDER BY \"offset\"").await, "{}\n2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_duplicate_of_a_stored_message_undoes_all_operations() {
     let db = Db::new().await;
     db.push("out", "x").await;
@@ -73,7 +74,7 @@ async fn a_duplicate_of_a_stored_message_undoes_all_operations() {
     assert_eq!(db.stored_ids("out").await, "x");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_repeated_transaction_id_in_one_call_undoes_nothing() {
     let db = Db::new().await;
     let push = json!({"type": "push", "queue": "out", "payload": 1, "transactionId": "x"});
@@ -85,7 +86,7 @@ async fn a_repeated_transaction_id_in_one_call_undoes_nothing() {
     assert_eq!(db.stored_ids("out").await, "x");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_refused_ack_undoes_all_operations_but_not_the_callers_transaction() {
     let db = Db::new().await;
     let batch = lease_one(&db).await;
@@ -110,7 +111,7 @@ async fn a_refused_ack_undoes_all_operations_but_not_the_callers_transaction() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues WHERE queue = 'out'").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_name_or_id_undoes_all_operations() {
     let db = Db::new().await;
     for (item, reason) in [
@@ -126,7 +127,7 @@ async fn an_invalid_name_or_id_undoes_all_operations() {
 }
 
 /// Regression: the limit did not apply to `queen.transaction`.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_payload_over_the_limit_undoes_all_operations() {
     let db = Db::new().await;
     db.run("SET queen.max_payload_bytes = 100").await;
@@ -135,7 +136,7 @@ async fn a_payload_over_the_limit_undoes_all_operations() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn malformed_operations_are_an_error() {
     let db = Db::new().await;
     for body in [
@@ -158,7 +159,7 @@ async fn malformed_operations_are_an_error() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_failure_needs_the_lease_id_in_its_ack_or_in_required_leases() {
     let db = Db::new().await;
     db.retry_at_once("in").await;
@@ -178,7 +179,7 @@ async fn a_failure_needs_the_lease_id_in_its_ack_or_in_required_leases() {
     assert_eq!(db.cursor("in", "g").await, "0|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_expired_required_lease_is_refused() {
     let db = Db::new().await;
     let old = lease_one(&db).await;
@@ -194,7 +195,7 @@ async fn an_expired_required_lease_is_refused() {
     assert_eq!(db.ack(&new, "a", "completed").await, "ok released");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn acks_of_several_groups_and_partitions_can_be_combined() {
     let db = Db::new().await;
     db.push_to("in", "p1", "a b").await;
@@ -204,11 +205,11 @@ async fn acks_of_several_groups_and_partitions_can_be_combined() {
     let other = db.pop("'in', 'h', partition => 'p1', batch => 2, subscription_mode => 'all'").await;
     let response = transaction(&db, json!([ack(&other, "a"), ack(&one, "b"), ack(&two, "a")])).await;
     assert_eq!(response["success"], true, "{response}");
-    assert_eq!(db.cursor("in", "g").await, "1|0|f\n0|0|f");
+    assert_eq!(db.cursor("in", "g").await, by_engine("1|0|f\n0|0|f", "-1|0|t\n0|0|f"));
     assert_eq!(db.cursor("in", "h").await, "0|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rollback_of_the_callers_transaction_undoes_all_operations() {
     let db = Db::new().await;
     let batch = lease_one(&db).await;
@@ -220,7 +221,7 @@ async fn a_rollback_of_the_callers_transaction_undoes_all_operations() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues WHERE queue = 'out'").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn pop_insert_push_and_ack_in_one_sql_transaction_are_atomic() {
     let db = Db::new().await;
     db.push("in", "a b").await;

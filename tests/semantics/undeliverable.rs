@@ -1,6 +1,7 @@
 //! Undeliverable messages: a pop files messages past their deadline, and those delivered too often, as dead letters.
 
 use crate::support::{Db, quote};
+use queen_tests::by_engine;
 use serde_json::json;
 
 /// Pushes messages with these ids in one call. The optional deadline is in seconds from now.
@@ -38,7 +39,7 @@ async fn pop_without_ack(db: &Db, times: usize, arguments: &str) {
 
 const POP_ALL: &str = "'q', 'g', batch => 9, subscription_mode => 'all'";
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_past_its_deadline_is_filed_and_the_next_one_delivered() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -50,12 +51,12 @@ async fn a_message_past_its_deadline_is_filed_and_the_next_one_delivered() {
         db.rows("SELECT DISTINCT error LIKE 'not delivered: the deadline 20%Z has passed', retry_count, consumer_group, failure_class, error_code FROM queen.dlq()").await,
         "t|0|g|expired|expired"
     );
-    assert_eq!(db.ack(&batch, "d", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&batch, "d", "completed").await, "ok released");
     assert_eq!(db.cursor("q", "g").await, "3|0|f");
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_batch_ends_before_an_expired_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -68,7 +69,7 @@ async fn a_batch_ends_before_an_expired_message() {
     assert_eq!(dead_letters(&db).await, "b expired");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn deadlines_apply_only_if_the_queue_enables_them() {
     let db = Db::new().await;
     push(&db, "q", &[("a", Some(-60))]).await;
@@ -82,7 +83,7 @@ async fn deadlines_apply_only_if_the_queue_enables_them() {
     assert_eq!(dead_letters(&db).await, "a expired");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn an_invalid_deadline_is_refused_if_the_queue_enables_deadlines() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -105,7 +106,7 @@ async fn an_invalid_deadline_is_refused_if_the_queue_enables_deadlines() {
     assert_eq!(db.pop(POP_ALL).await.ids.len(), 36);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn one_pop_files_at_most_a_hundred_undeliverable_messages() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -126,7 +127,7 @@ async fn one_pop_files_at_most_a_hundred_undeliverable_messages() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_partition_with_only_expired_messages_is_settled() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -140,7 +141,7 @@ async fn a_partition_with_only_expired_messages_is_settled() {
     assert_eq!(db.pop(POP_ALL).await.ids, "c");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_kind_of_pop_files_expired_messages() {
     for (arguments, leased) in [
         ("'q', 'g', partition => 'Default', subscription_mode => 'all'", true),
@@ -156,7 +157,7 @@ async fn every_kind_of_pop_files_expired_messages() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_conflating_group_settles_older_messages_with_its_expired_newest_one() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true}"#).await;
@@ -167,7 +168,7 @@ async fn a_conflating_group_settles_older_messages_with_its_expired_newest_one()
     assert_eq!(db.cursor("q", "g").await, "1|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn without_dead_letters_expired_messages_are_dropped() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadlines": true, "deadLetterQueue": false, "dlqAfterMaxRetries": false}"#).await;
@@ -176,13 +177,17 @@ async fn without_dead_letters_expired_messages_are_dropped() {
     assert_eq!(dead_letters(&db).await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_delivered_too_often_without_an_ack_is_filed() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 2}"#).await;
-    db.push("q", "a b").await;
+    db.push("q", by_engine("a b", "a")).await;
     let one = "'q', 'g', subscription_mode => 'all'";
     pop_without_ack(&db, 2, one).await;
+    if by_engine(false, true) {
+        assert_eq!(db.pop(one).await.ids, "");
+    }
+    db.push_if_parallel("q", "b").await;
     let batch = db.pop(one).await;
     assert_eq!((batch.ids.as_str(), batch.attempt), ("b", 1));
     assert_eq!(
@@ -193,7 +198,7 @@ async fn a_message_delivered_too_often_without_an_ack_is_filed() {
     db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn deliveries_are_counted_for_each_message_of_a_batch() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 3}"#).await;
@@ -205,17 +210,18 @@ async fn deliveries_are_counted_for_each_message_of_a_batch() {
     assert_eq!(dead_letters(&db).await, "a max_deliveries, b max_deliveries");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn failures_count_as_deliveries() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     db.configure("q", r#"{"maxDeliveries": 2, "retryLimit": 100}"#).await;
-    db.push("q", "a b").await;
+    db.push("q", by_engine("a b", "a")).await;
     let one = "'q', 'g', subscription_mode => 'all'";
     let batch = db.pop(one).await;
     db.ack(&batch, "a", "failed").await;
     let batch = db.pop(one).await;
     assert_eq!(db.ack(&batch, "a", "completed").await, "ok released");
+    db.push_if_parallel("q", "b").await;
     let batch = db.pop(one).await;
     db.ack(&batch, "b", "failed").await;
     pop_without_ack(&db, 1, one).await;
@@ -224,7 +230,7 @@ async fn failures_count_as_deliveries() {
     assert_eq!(db.cursor("q", "g").await, "1|0|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_conflating_group_counts_deliveries_for_each_newest_message() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 2}"#).await;
@@ -236,16 +242,16 @@ async fn a_conflating_group_counts_deliveries_for_each_newest_message() {
     assert_eq!(dead_letters(&db).await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_rolled_back_pop_files_no_dead_letters() {
     let db = Db::new().await;
     db.configure("q", r#"{"maxDeliveries": 1}"#).await;
     db.push("q", "a b").await;
     pop_without_ack(&db, 1, "'q', 'g', subscription_mode => 'all'").await;
     db.run("BEGIN").await;
-    assert_eq!(db.pop("'q', 'g'").await.ids, "b");
+    assert_eq!(db.pop_all("'q', 'g'").await, "b");
     db.run("ROLLBACK").await;
     assert_eq!(dead_letters(&db).await, "~");
-    assert_eq!(db.pop("'q', 'g'").await.ids, "b");
+    assert_eq!(db.pop_all("'q', 'g'").await, "b");
     assert_eq!(dead_letters(&db).await, "a max_deliveries");
 }

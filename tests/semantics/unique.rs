@@ -12,38 +12,36 @@ async fn push(db: &Db, until: &str, payload: u32) -> String {
 
 const POP: &str = "'q', 'g', subscription_mode => 'all'";
 
-async fn queue(parallel: &str) -> Db {
+async fn queue() -> Db {
     let db = Db::new().await;
-    db.configure("q", &format!(r#"{{"parallel": "{parallel}", "retryLimit": 1, "retryBackoff": "none"}}"#)).await;
+    db.configure("q", r#"{"retryLimit": 1, "retryBackoff": "none"}"#).await;
     db
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_unique_until_it_is_settled() {
-    for parallel in ["all", "none"] {
-        let db = queue(parallel).await;
-        assert_eq!(push(&db, "settled", 1).await, "queued|~");
-        assert_eq!(push(&db, "settled", 2).await, "duplicate|1", "{parallel}: the message waits");
-        let first = db.pop(POP).await;
-        assert_eq!(push(&db, "settled", 3).await, "duplicate|1", "{parallel}: the message is being processed");
-        db.ack(&first, "key", "failed").await;
-        assert_eq!(push(&db, "settled", 4).await, "duplicate|1", "{parallel}: the message is tried again");
-        let again = db.pop(POP).await;
-        assert_eq!(db.ack(&again, "key", "failed").await, "ok released dlq");
-        assert_eq!(push(&db, "settled", 5).await, "queued|~", "{parallel}: the message is a dead letter");
-        assert_eq!(push(&db, "settled", 6).await, "duplicate|5");
-        let second = db.pop(POP).await;
-        db.ack(&second, "key", "completed").await;
-        assert_eq!(push(&db, "settled", 7).await, "queued|~", "{parallel}: the message is completed");
-        // Only the newest message is found by its transaction id, so the search stays fast.
-        assert_eq!(db.offsets_listed_for("key").await, "2");
-        db.verify().await;
-    }
+    let db = queue().await;
+    assert_eq!(push(&db, "settled", 1).await, "queued|~");
+    assert_eq!(push(&db, "settled", 2).await, "duplicate|1", "the message waits");
+    let first = db.pop(POP).await;
+    assert_eq!(push(&db, "settled", 3).await, "duplicate|1", "the message is being processed");
+    db.ack(&first, "key", "failed").await;
+    assert_eq!(push(&db, "settled", 4).await, "duplicate|1", "the message is tried again");
+    let again = db.pop(POP).await;
+    assert_eq!(db.ack(&again, "key", "failed").await, "ok released dlq");
+    assert_eq!(push(&db, "settled", 5).await, "queued|~", "the message is a dead letter");
+    assert_eq!(push(&db, "settled", 6).await, "duplicate|5");
+    let second = db.pop(POP).await;
+    db.ack(&second, "key", "completed").await;
+    assert_eq!(push(&db, "settled", 7).await, "queued|~", "the message is completed");
+    // Only the newest message is found by its transaction id, so the search stays fast.
+    assert_eq!(db.offsets_listed_for("key").await, "2");
+    db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_group_must_settle_a_unique_message() {
-    let db = queue("all").await;
+    let db = queue().await;
     push(&db, "settled", 1).await;
     let batches = [db.pop("'q', subscription_mode => 'all'").await, db.pop(POP).await];
     for batch in &batches {
@@ -54,51 +52,47 @@ async fn every_group_must_settle_a_unique_message() {
 }
 
 /// Regression: such a group kept the transaction id in use, because it never settled the message.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn groups_that_pop_only_other_partitions_do_not_keep_a_message_unique() {
-    for parallel in ["all", "none"] {
-        let db = queue(parallel).await;
-        db.push_to("q", "other", "a").await;
-        let elsewhere = db.pop("'q', 'elsewhere', partition => 'other', subscription_mode => 'all'").await;
-        assert_eq!(elsewhere.ids, "a");
-        assert_eq!(push(&db, "settled", 1).await, "queued|~");
-        db.pop("'q', 'later', partition => 'other'").await;
-        assert_eq!(push(&db, "settled", 2).await, "duplicate|1", "{parallel}: no group reads the partition yet");
-        let pop = |group: &str| format!("'q', '{group}', partition => 'Default', subscription_mode => 'all'");
-        let batch = db.pop(&pop("g")).await;
-        assert_eq!(push(&db, "settled", 3).await, "duplicate|1", "{parallel}: the message is being processed");
-        db.ack(&batch, "key", "completed").await;
-        assert_eq!(push(&db, "settled", 4).await, "queued|~", "{parallel}: the message is completed");
+    let db = queue().await;
+    db.push_to("q", "other", "a").await;
+    let elsewhere = db.pop("'q', 'elsewhere', partition => 'other', subscription_mode => 'all'").await;
+    assert_eq!(elsewhere.ids, "a");
+    assert_eq!(push(&db, "settled", 1).await, "queued|~");
+    db.pop("'q', 'later', partition => 'other'").await;
+    assert_eq!(push(&db, "settled", 2).await, "duplicate|1", "no group reads the partition yet");
+    let pop = |group: &str| format!("'q', '{group}', partition => 'Default', subscription_mode => 'all'");
+    let batch = db.pop(&pop("g")).await;
+    assert_eq!(push(&db, "settled", 3).await, "duplicate|1", "the message is being processed");
+    db.ack(&batch, "key", "completed").await;
+    assert_eq!(push(&db, "settled", 4).await, "queued|~", "the message is completed");
 
-        // The first pop of a group counts even before its transaction has committed.
-        let batch = db.pop(&pop("g")).await;
-        db.ack(&batch, "key", "completed").await;
-        let late = db.session().await;
-        late.run("BEGIN").await;
-        assert_eq!(late.pop(&pop("late")).await.ids, "key");
-        assert_eq!(push(&db, "settled", 5).await, "duplicate|4", "{parallel}: the group late has not completed it");
-        late.run("ROLLBACK").await;
-        assert_eq!(push(&db, "settled", 6).await, "queued|~", "{parallel}");
-        db.verify().await;
-    }
+    // The first pop of a group counts even before its transaction has committed.
+    let batch = db.pop(&pop("g")).await;
+    db.ack(&batch, "key", "completed").await;
+    let late = db.session().await;
+    late.run("BEGIN").await;
+    assert_eq!(late.pop(&pop("late")).await.ids, "key");
+    assert_eq!(push(&db, "settled", 5).await, "duplicate|4", "the group late has not completed it");
+    late.run("ROLLBACK").await;
+    assert_eq!(push(&db, "settled", 6).await, "queued|~");
+    db.verify().await;
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_message_is_unique_until_it_is_started() {
-    for parallel in ["all", "none"] {
-        let db = queue(parallel).await;
-        assert_eq!(push(&db, "started", 1).await, "queued|~");
-        assert_eq!(push(&db, "started", 2).await, "duplicate|1");
-        let first = db.pop(POP).await;
-        assert_eq!(push(&db, "started", 3).await, "queued|~", "{parallel}");
-        assert_eq!(push(&db, "started", 4).await, "duplicate|3", "{parallel}: one more message waits");
-        db.ack(&first, "key", "completed").await;
-        assert_eq!(push(&db, "started", 5).await, "duplicate|3", "{parallel}");
-        assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "3\n1", "{parallel}");
-    }
+    let db = queue().await;
+    assert_eq!(push(&db, "started", 1).await, "queued|~");
+    assert_eq!(push(&db, "started", 2).await, "duplicate|1");
+    let first = db.pop(POP).await;
+    assert_eq!(push(&db, "started", 3).await, "queued|~");
+    assert_eq!(push(&db, "started", 4).await, "duplicate|3", "one more message waits");
+    db.ack(&first, "key", "completed").await;
+    assert_eq!(push(&db, "started", 5).await, "duplicate|3");
+    assert_eq!(db.rows("SELECT payload FROM queen.messages('q')").await, "3\n1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn the_argument_unique_until_is_checked() {
     let db = Db::new().await;
     for arguments in [
@@ -110,9 +104,9 @@ async fn the_argument_unique_until_is_checked() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn pushes_at_the_same_time_store_one_unique_message() {
-    let db = queue("all").await;
+    let db = queue().await;
     let pushes = (0..32).map(|_| {
         let (cluster, name) = (shared_cluster(), db.name.clone());
         tokio::spawn(async move {

@@ -15,7 +15,7 @@ async fn lease_three(db: &Db) -> crate::support::Batch {
     db.pop("'q', batch => 3").await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a1_the_same_id_in_two_pushes_is_a_duplicate() {
     let db = Db::new().await;
     let item = json!([{"queue": "q", "payload": 1, "transactionId": "a"}]);
@@ -25,7 +25,7 @@ async fn vector_a1_the_same_id_in_two_pushes_is_a_duplicate() {
     assert_eq!((&first[0]["messageId"], &first[0]["offset"]), (&second[0]["messageId"], &second[0]["offset"]));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a2_the_same_id_twice_in_one_push_is_a_duplicate() {
     let db = Db::new().await;
     let item = json!({"queue": "q", "payload": 1, "transactionId": "a"});
@@ -34,7 +34,7 @@ async fn vector_a2_the_same_id_twice_in_one_push_is_a_duplicate() {
     assert_eq!(response[0]["messageId"], response[1]["messageId"]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a3_the_same_id_in_two_partitions_is_no_duplicate() {
     let db = Db::new().await;
     let response = push_json(
@@ -46,18 +46,18 @@ async fn vector_a3_the_same_id_in_two_partitions_is_no_duplicate() {
     assert_ne!(response[0]["messageId"], response[1]["messageId"]);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a4_an_item_without_payload_is_refused() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate(r#"SELECT queen.push_batch_json('[{"queue":"q","data":1}]')"#).await, "QN002");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a5_a_push_without_items_is_accepted() {
     assert_eq!(push_json(&Db::new().await, json!([])).await, json!([]));
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a6_a_pop_without_a_group_uses_queue_mode() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -66,7 +66,7 @@ async fn vector_a6_a_pop_without_a_group_uses_queue_mode() {
     assert_eq!(db.pop("'q', batch => 200").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a7_a_new_group_gets_only_later_messages_by_default() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -75,14 +75,14 @@ async fn vector_a7_a_new_group_gets_only_later_messages_by_default() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "b");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a8_a_new_group_with_mode_all_gets_stored_messages() {
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.pop("'q', 'g', subscription_mode => 'all'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a9_a_pop_of_an_unknown_queue_subscribes_the_group() {
     let db = Db::new().await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "");
@@ -90,14 +90,14 @@ async fn vector_a9_a_pop_of_an_unknown_queue_subscribes_the_group() {
     assert_eq!(db.pop("'q', 'g'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a10_a_pop_of_a_named_partition_does_not_create_the_queue() {
     let db = Db::new().await;
     assert_eq!(db.pop("'q', partition => 'Default'").await.ids, "");
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a11_and_a21_completing_the_last_message_completes_all() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -108,7 +108,7 @@ async fn vector_a11_and_a21_completing_the_last_message_completes_all() {
     assert_eq!(db.ack_without_lease(&batch, "m3", "failed").await, ALREADY_COMMITTED);
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a12_unacknowledged_messages_are_redelivered_after_the_lease() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -117,7 +117,7 @@ async fn vector_a12_unacknowledged_messages_are_redelivered_after_the_lease() {
     assert_eq!(db.pop("'q', batch => 3").await.ids, "m2 m3");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a13_a_failed_first_message_redelivers_all() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -128,7 +128,7 @@ async fn vector_a13_a_failed_first_message_redelivers_all() {
     assert_eq!((again.ids.as_str(), again.attempt), ("m1 m2 m3", 2));
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a14_a_failed_second_message_redelivers_all_but_the_first() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -137,7 +137,7 @@ async fn vector_a14_a_failed_second_message_redelivers_all_but_the_first() {
     assert_eq!(db.pop("'q', batch => 3").await.ids, "m2 m3");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a15_the_fourth_failure_is_final() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
@@ -153,7 +153,7 @@ async fn vector_a15_the_fourth_failure_is_final() {
     assert_eq!(db.pop("'q'").await.ids, "m2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a16_the_status_retry_can_be_repeated() {
     let db = Db::new().await;
     db.push("q", "m1").await;
@@ -165,7 +165,7 @@ async fn vector_a16_the_status_retry_can_be_repeated() {
     assert_eq!(db.pop("'q'").await.ids, "m1");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a17_the_status_dlq_files_a_message_at_once() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -173,7 +173,7 @@ async fn vector_a17_the_status_dlq_files_a_message_at_once() {
     assert_eq!(db.rows("SELECT retry_count FROM queen.dlq()").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a18_without_dead_letters_a_failed_message_is_dropped() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterQueue": false, "dlqAfterMaxRetries": false, "retryLimit": 0}"#).await;
@@ -183,7 +183,7 @@ async fn vector_a18_without_dead_letters_a_failed_message_is_dropped() {
     assert_eq!(db.pop("'q', batch => 3").await.ids, "m2 m3");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a19_expired_leases_use_up_no_retries() {
     let db = Db::new().await;
     db.push("q", "m1").await;
@@ -195,7 +195,7 @@ async fn vector_a19_expired_leases_use_up_no_retries() {
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "-1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a20_a_wrong_lease_id_is_refused() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -203,7 +203,7 @@ async fn vector_a20_a_wrong_lease_id_is_refused() {
     assert_eq!(db.ack_with(&batch, "m1", "completed", wrong, "NULL").await, INVALID_LEASE);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a22_an_unknown_transaction_id_is_refused_and_the_lease_kept() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -211,7 +211,7 @@ async fn vector_a22_an_unknown_transaction_id_is_refused_and_the_lease_kept() {
     assert_eq!(db.pop("'q'").await.ids, "", "the lease still exists");
 }
 
-#[tokio::test]
+#[queen_tests::on_ordered_engine]
 async fn vector_a23_a_status_in_capitals_is_a_failure() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -221,7 +221,7 @@ async fn vector_a23_a_status_in_capitals_is_a_failure() {
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "-1|1|f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a24_auto_ack_returns_no_lease() {
     let db = Db::new().await;
     db.push("q", "m1 m2").await;

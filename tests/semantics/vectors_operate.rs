@@ -1,6 +1,6 @@
 //! As `vectors.rs`, for transactions, configuration, dead letters and groups.
 
-use crate::support::{Batch, Db, INVALID_LEASE, verdict_columns};
+use crate::support::{Batch, Db, INVALID_LEASE, LEASES, verdict_columns};
 
 /// Pushes m1 m2 m3 and leases them.
 async fn lease_three(db: &Db) -> Batch {
@@ -8,13 +8,13 @@ async fn lease_three(db: &Db) -> Batch {
     db.pop("'q', batch => 3").await
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a25_renewing_an_unknown_lease_returns_null() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.renew_lease('0190aaaa-0000-7000-8000-00000000000f')").await, "~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a26_a_duplicate_push_undoes_the_transaction() {
     let db = Db::new().await;
     db.push("out", "x").await;
@@ -31,7 +31,7 @@ async fn vector_a26_a_duplicate_push_undoes_the_transaction() {
     assert_eq!(db.cursor("q", "__QUEUE_MODE__").await, "-1|0|t");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a27_a_new_id_may_be_repeated_in_a_transaction() {
     let db = Db::new().await;
     let response = db
@@ -43,12 +43,12 @@ async fn vector_a27_a_new_id_may_be_repeated_in_a_transaction() {
     assert_eq!(response, "true|~|true");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a28_an_empty_transaction_is_refused() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.transaction('{}')").await, "QN008");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a29_merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_does_not() {
     let db = Db::new().await;
     db.push("q", "a").await;
@@ -56,7 +56,7 @@ async fn vector_a29_merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_doe
     assert_eq!(db.rows("SELECT queen.configure('q', '{}', 'replace') ->> 'leaseTime'").await, "300");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a30_a_second_configure_keeps_the_options_of_the_first() {
     let db = Db::new().await;
     db.configure("q", r#"{"leaseTime": 10}"#).await;
@@ -66,19 +66,19 @@ async fn vector_a30_a_second_configure_keeps_the_options_of_the_first() {
     assert_eq!(options, "10|5");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a31_configure_with_an_unknown_mode_changes_nothing() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.configure('q', '{}', 'x')").await, "22023");
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a32_dropping_an_unknown_queue_returns_false() {
     assert_eq!(Db::new().await.rows("SELECT queen.drop_queue('q')").await, "f");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a33_a_dead_letter_can_be_moved_once() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -90,7 +90,7 @@ async fn vector_a33_a_dead_letter_can_be_moved_once() {
     assert_eq!(db.rows(&verdict).await, "gone|~|~");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a34_dead_letters_are_moved_singly_and_deleted_for_all_groups() {
     let db = Db::new().await;
     db.push("q", "m1").await;
@@ -103,18 +103,18 @@ async fn vector_a34_dead_letters_are_moved_singly_and_deleted_for_all_groups() {
     assert_eq!(db.rows("SELECT queen.dlq_delete(partition_id, 'm1') FROM queen.dlq(max_rows => 1)").await, "2");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a35_a_dead_letter_cannot_be_moved_to_a_blank_name() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f', '  ')").await, "QN001");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a38_a_purge_needs_a_queue() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.dlq_purge(NULL)").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a39_a_seek_to_the_end_ends_the_lease() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
@@ -125,14 +125,14 @@ async fn vector_a39_a_seek_to_the_end_ends_the_lease() {
     assert_eq!(db.pop("'q', batch => 9").await.ids, "m4");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a40_a_seek_needs_a_target() {
     let db = Db::new().await;
     db.push("q", "m1").await;
     assert_eq!(db.sqlstate("SELECT queen.seek('q', 'g')").await, "QN015");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a41_each_group_gets_every_message() {
     let db = Db::new().await;
     db.push("q", "m1 m2").await;
@@ -141,7 +141,7 @@ async fn vector_a41_each_group_gets_every_message() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a42_a_pop_leases_several_partitions_together() {
     let db = Db::new().await;
     for partition in ["p1", "p2", "p3"] {
@@ -150,10 +150,7 @@ async fn vector_a42_a_pop_leases_several_partitions_together() {
     let batch = db.pop("'q', batch => 10, max_partitions => 2").await;
     let claimed: Vec<&str> = batch.partitions.split(' ').collect();
     assert_eq!(claimed.len(), 2);
-    assert_eq!(
-        db.rows("SELECT count(*), count(DISTINCT lease_id) FROM queen.cursor WHERE lease_id IS NOT NULL").await,
-        "2|1"
-    );
+    assert_eq!(db.rows(&format!("SELECT count(*), count(DISTINCT lease_id) FROM {LEASES} l")).await, "2|1");
     // A message of the first partition is to be retried, which releases only that partition.
     assert_eq!(db.ack(&batch, claimed[0], "retry").await, "ok released");
     let next = db.pop("'q', batch => 10, max_partitions => 0").await;
@@ -165,12 +162,12 @@ async fn vector_a42_a_pop_leases_several_partitions_together() {
     assert_eq!(ids, wanted);
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a44_pop_matching_needs_a_filter() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.pop_matching_json()").await, "22023");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a46_a_delayed_message_is_delivered_after_its_delay() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 2}"#).await;
@@ -180,7 +177,7 @@ async fn vector_a46_a_delayed_message_is_delivered_after_its_delay() {
     assert_eq!(db.pop("'q'").await.ids, "m1");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn vector_a36_unknown_and_malformed_ids_are_refused() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f') ->> 'result'").await, "gone");

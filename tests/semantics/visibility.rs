@@ -2,7 +2,7 @@
 
 use crate::support::Db;
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn every_pop_returns_delayed_messages_only_after_their_delay() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 3}"#).await;
@@ -21,7 +21,7 @@ async fn every_pop_returns_delayed_messages_only_after_their_delay() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_pop_returns_only_messages_whose_delay_has_passed() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 1000}"#).await;
@@ -30,11 +30,11 @@ async fn a_pop_returns_only_messages_whose_delay_has_passed() {
     db.push("q", "c").await;
     let batch = db.pop("'q', batch => 9").await;
     assert_eq!(batch.ids, "a b");
-    assert_eq!(db.ack(&batch, "b", "completed").await, "ok released");
+    assert_eq!(db.ack_through(&batch, "b", "completed").await, "ok released");
     assert_eq!(db.pop("'q', batch => 9").await.ids, "");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_new_delay_applies_to_stored_messages() {
     let db = Db::new().await;
     db.pop("'q', 'g'").await;
@@ -45,7 +45,7 @@ async fn a_new_delay_applies_to_stored_messages() {
 }
 
 /// Regression: delivery hints kept the delay that was configured when the message was pushed.
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn after_removing_a_delay_stored_messages_are_delivered_at_once() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 1000}"#).await;
@@ -57,7 +57,7 @@ async fn after_removing_a_delay_stored_messages_are_delivered_at_once() {
     assert_eq!(db.pop("'q', 'any'").await.ids, "a");
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_buffer_window_collects_messages_and_delivers_them_together() {
     let db = Db::new().await;
     db.configure("q", r#"{"windowBuffer": 3}"#).await;
@@ -73,7 +73,7 @@ async fn a_buffer_window_collects_messages_and_delivers_them_together() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_buffer_window_ends_early_with_a_hundred_messages() {
     let db = Db::new().await;
     db.configure("q", r#"{"windowBuffer": 1000}"#).await;
@@ -92,7 +92,7 @@ async fn a_buffer_window_ends_early_with_a_hundred_messages() {
     }
 }
 
-#[tokio::test]
+#[queen_tests::on_both_engines]
 async fn a_delayed_message_does_not_delay_other_partitions() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 1000}"#).await;

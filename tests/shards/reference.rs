@@ -16,9 +16,9 @@ const TOGETHER: &str = "{orders,orders.repair,refunds,shop.orders,shop.invoices}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn examples_of_the_reference_have_the_same_results() {
-    let setup = Setup::start(4);
+    let setup =
+        Setup::of((0..4).map(|_| queen_tests::Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER])).collect());
     setup.router.psql(DATABASE, &format!("SELECT queen.place(q, 2) FROM unnest('{TOGETHER}'::text[]) q"));
-    setup.router.psql(DATABASE, &format!("ALTER DATABASE {DATABASE} SET queen.default_parallel = 'default'"));
     let examples: Vec<_> = blocks(include_str!("../../docs/sql.md"))
         .into_iter()
         .filter(|block| matches!(block.language, Language::Sql))

@@ -2,7 +2,7 @@
 //! tests. A program for 0.0.1 gets the switch.
 
 use crate::{examples, frozen, markdown, releases, try_check};
-use queen_tests::{Cluster, SUPERUSER, compare, shared_cluster};
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER, SUPERUSER, compare, shared_cluster};
 use std::fs;
 use std::process::Command;
 
@@ -36,26 +36,16 @@ fn changed_lines(diff: &str) -> String {
 fn nothing_of_a_recorded_surface_is_gone() {
     for release in releases() {
         let (database, surface) = (database_for(shared_cluster(), release), frozen(release, "surface.json"));
-        shared_cluster().psql(
-            SUPERUSER,
-            &format!("ALTER DATABASE {database} SET queen.default_parallel = '{}'", default_parallel(release)),
-        );
         let (_, output) = try_check("compat", &database, &["--strict", "--surface", surface.to_str().expect("a path")]);
         assert_listed(release, "surface.txt", &output);
     }
-}
-
-/// The clusters of the tests set `queen.default_parallel`. This is the value that users have.
-fn default_parallel(release: &str) -> &'static str {
-    if release == "0.0.1" { "none" } else { "default" }
 }
 
 #[test]
 fn the_examples_of_the_documents_print_the_same() {
     for release in releases() {
         // The examples create roles, which belong to the cluster.
-        let cluster: &'static Cluster =
-            Box::leak(Box::new(Cluster::start_with(&[("queen.default_parallel", default_parallel(release))])));
+        let cluster: &'static Cluster = Box::leak(Box::new(Cluster::start_with(&[NO_BACKGROUND_WORKER])));
         let mut pages: Vec<_> = fs::read_dir(frozen(release, "examples")).expect("examples").flatten().collect();
         pages.sort_by_key(fs::DirEntry::file_name);
         if cluster.psql(SUPERUSER, "SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'") == "0" {
@@ -82,9 +72,12 @@ fn a_database_can_become_a_shard() {
 #[test]
 fn the_golden_tests_print_the_same() {
     for release in releases() {
-        let cluster = Cluster::start();
+        let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
         let run = |script: &str| {
-            let psql = cluster.psql_command(&database_for(&cluster, release));
+            let database = database_for(&cluster, release);
+            // The output was recorded with this setting.
+            cluster.psql(&database, &format!("ALTER DATABASE {database} SET queen.default_parallel = 'none'"));
+            let psql = cluster.psql_command(&database);
             let output = Command::new("sh")
                 .args(["-c", r#"exec "$@" -aq 2>&1"#, "sh"])
                 .arg(psql.get_program())
