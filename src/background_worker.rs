@@ -12,6 +12,7 @@
 //! the launcher starts another one.
 #![allow(unsafe_code)]
 
+use crate::broker::consume::claim::split;
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::subscribe;
 use crate::broker::produce::timer;
@@ -37,8 +38,8 @@ const LAUNCHER_RESTART: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time between two warnings that all `max_worker_processes` are in use.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum time that the background worker [`queen_subscriber`] waits for any one lock.
-const SUBSCRIBER_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+/// Maximum time that [`work_for_pop`] waits for any one lock, which the waiting pop may hold.
+const FOR_POP_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Registers the launcher of background workers with PostgreSQL. Does nothing unless the library is preloaded, because
 /// PostgreSQL registers workers only at startup.
@@ -161,10 +162,22 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
 #[pgrx::pg_guard]
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn queen_subscriber(argument: Datum) {
-    worker::connect(Oid::from(argument.value() as u32));
+    work_for_pop(argument, subscribe::in_worker);
+}
+
+/// Splits returned batches for a pop whose transaction may stay open.
+#[pgrx::pg_guard]
+#[unsafe(no_mangle)]
+pub extern "C-unwind" fn queen_splitter(argument: Datum) {
+    work_for_pop(argument, split::in_worker);
+}
+
+/// Commits `work` in a database, while the pop that has started this worker waits.
+fn work_for_pop(database: Datum, work: fn(&str)) {
+    worker::connect(Oid::from(database.value() as u32));
     BackgroundWorker::transaction(|| {
         if worker::has_extension() {
-            with_lock_timeout(SUBSCRIBER_LOCK_TIMEOUT, || subscribe::in_worker(worker::text()));
+            with_lock_timeout(FOR_POP_LOCK_TIMEOUT, || work(worker::text()));
         }
     });
 }

@@ -1,7 +1,6 @@
 //! SQL functions that acknowledge all messages of a lease, and that release and extend leases.
 
 use crate::api::arguments;
-use crate::broker::settle::acks;
 use crate::broker::settle::lease::{self, Renewed};
 use crate::error::Result;
 use crate::pg::datum::Value;
@@ -21,7 +20,7 @@ arguments! {
 }
 
 pub fn ack_lease(call: &Call, args: LeaseArguments) -> Result<Datum> {
-    let completed = acks::whole_lease(&Tables::default(), settings::tenant()?, args.lease_id)?;
+    let completed = lease::complete(&Tables::default(), settings::tenant()?, args.lease_id)?;
     Ok(call.value(Value::Int8(completed)))
 }
 

@@ -3,7 +3,7 @@
 use crate::api::{arguments, pop, wait};
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::ClaimRequest;
-use crate::broker::settle::acks;
+use crate::broker::settle::lease;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -85,7 +85,7 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         let mut to_complete = args.lease_id;
         let mut complete = |tables: &Tables| -> Result<()> {
             if let Some(lease) = to_complete.take() {
-                completed = Some(acks::whole_lease(tables, consumer.tenant, lease)?);
+                completed = Some(lease::complete(tables, consumer.tenant, lease)?);
             }
             Ok(())
         };

@@ -11,6 +11,7 @@ use pgrx::pg_sys;
 const QUEEN_LOCK_CLASS: u16 = 0x5145;
 
 /// The object or task that a lock protects.
+#[derive(Clone, Copy)]
 pub enum Creation {
     /// The right to create, configure or drop a queue, which is identified by the hash of its tenant and name.
     Queue(u64),
@@ -30,6 +31,9 @@ pub enum Creation {
     /// exclusively until it ends, and a pop takes the same lock in shared mode while it leases messages. One lock
     /// covers a group's cursors in all partitions, because a lock per partition could fill PostgreSQL's lock table.
     MoveParallelCursor(i64),
+    /// The queue's option `parallel`: shared by a group's first parallel pop from a partition until it has written its
+    /// cursor, and exclusive to reduce the option.
+    ParallelOption(i64),
     /// Makes the pops of a consumer group with a concurrency limit take turns: each pop holds this lock only until it
     /// has leased its messages.
     Concurrency(i64),
@@ -67,6 +71,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::Count(gid) => mix(6, gid as u64),
         Creation::PartitionKey(qid) => mix(7, qid as u64),
         Creation::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),
+        Creation::ParallelOption(qid) => mix(12, qid as u64),
         Creation::Concurrency(gid) => mix(10, gid as u64),
         Creation::MoveParallelCursor(gid) => mix(9, gid as u64),
     };
@@ -110,6 +115,35 @@ pub fn unlock(what: Creation) {
 /// Releases a shared lock before the transaction ends.
 pub fn unlock_shared(what: Creation) {
     release(what, pg_sys::ShareLock);
+}
+
+/// A lock that is released when this value is dropped, or at the latest when the transaction ends.
+pub struct Guard(Creation, u32);
+
+impl Guard {
+    /// Like [`lock`].
+    pub fn exclusive(what: Creation, if_locked: IfLocked) -> Option<Guard> {
+        lock(what, if_locked).then(|| Guard(what, pg_sys::ExclusiveLock))
+    }
+
+    /// Like [`share`].
+    pub fn shared(what: Creation, if_locked: IfLocked) -> Option<Guard> {
+        share(what, if_locked).then(|| Guard(what, pg_sys::ShareLock))
+    }
+
+    /// Keeps the lock until the transaction ends.
+    pub fn keep(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // After an error, the rollback releases the lock.
+        if !std::thread::panicking() {
+            release(self.0, self.1);
+        }
+    }
 }
 
 fn release(what: Creation, mode: u32) {

@@ -133,6 +133,13 @@ pub fn is_block() -> bool {
     unsafe { pg_sys::IsTransactionBlock() }
 }
 
+/// Returns whether the client's own work may follow this call in the same transaction: in a `BEGIN` block, or in a
+/// function or procedure of a procedural language.
+pub fn may_stay_open() -> bool {
+    // SAFETY: only this backend's thread writes the variable. Procedural languages set it while their code runs.
+    is_block() || unsafe { !pg_sys::error_context_stack.is_null() }
+}
+
 pub fn has_appended() -> bool {
     with(|s| s.has_appended)
 }

@@ -5,7 +5,7 @@
 //! Heap pages fill up while another session holds an old snapshot, because PostgreSQL then keeps all versions of a row.
 //! A reader goes straight to a cursor's newest row (highest `seq`), and so visits at most one heap page of dead tuples.
 
-use crate::pg::advisory_lock::{Creation, lock, unlock};
+use crate::pg::advisory_lock::{Creation, Guard};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
@@ -63,6 +63,16 @@ impl Cursor {
             tid: None,
             indexed_lease: None,
         }
+    }
+
+    /// Returns this cursor at another offset, without its lease and its counts.
+    pub fn restarted_after(&self, committed: i64) -> Cursor {
+        let Cursor { seq, hint_at, tid, indexed_lease, .. } = *self;
+        Cursor { seq, hint_at, tid, indexed_lease, ..Cursor::initial(self.gid, self.pid, committed) }
+    }
+
+    pub fn is_stored(&self) -> bool {
+        self.tid.is_some()
     }
 
     pub fn as_ack_state(&self) -> queen_core::ack::Cursor {
@@ -139,21 +149,15 @@ fn from_row(row: &Row<'_>) -> Cursor {
 pub enum LockedCursor {
     /// The consumer group's cursor is locked until the transaction ends.
     Held(Box<Cursor>),
-    /// The group has no cursor in the partition, and this transaction has reserved the right to create it. If the
-    /// caller does not create the cursor, it must call [`cancel_creation`].
-    Missing,
+    /// The group has no cursor in the partition. Only the holder of this guard may create it.
+    Missing(Guard),
     Busy,
 }
 
-/// Locks the cursor of a group in a partition, so that the caller can change it.
+/// Locks a group's cursor, or returns [`LockedCursor::Busy`] without locking if the callback `is_busy` returns `true`.
 ///
 /// To avoid deadlocks, a transaction must lock cursors in order of group name, then of partition id. The lock order
 /// uses group names, not group ids, because a lease can span queues, and a group has a different id in each queue.
-pub fn lock_newest(tables: &Tables, gid: i64, pid: i64, if_locked: IfLocked) -> LockedCursor {
-    lock_unless(tables, gid, pid, if_locked, |_| false)
-}
-
-/// Locks a group's cursor, or returns [`LockedCursor::Busy`] without locking if the callback `is_busy` returns `true`.
 pub fn lock_unless(
     tables: &Tables,
     gid: i64,
@@ -161,19 +165,19 @@ pub fn lock_unless(
     if_locked: IfLocked,
     is_busy: impl Fn(&Cursor) -> bool,
 ) -> LockedCursor {
-    let mut may_create = false;
+    let mut reservation = None;
     loop {
         let found = {
             let table = tables.cursor().borrow();
             from_newest(&table, gid, pid, |scan, cursor| (cursor, scan.in_progress()))
         };
         match found {
-            None if may_create => return LockedCursor::Missing,
+            None if let Some(guard) = reservation => return LockedCursor::Missing(guard),
             None => {
-                if !lock(Creation::Cursor(gid, pid), if_locked) {
+                reservation = Guard::exclusive(Creation::Cursor(gid, pid), if_locked);
+                if reservation.is_none() {
                     return LockedCursor::Busy;
                 }
-                may_create = true;
             }
             Some((_, Some(other))) => {
                 if if_locked == IfLocked::Skip {
@@ -185,7 +189,7 @@ pub fn lock_unless(
                 if is_busy(&cursor) {
                     return LockedCursor::Busy;
                 }
-                let Some(tid) = cursor.tid else { return LockedCursor::Missing };
+                let Some(tid) = cursor.tid else { return LockedCursor::Busy };
                 let outcome = tables.cursor().borrow().lock(tid, Strength::Change, if_locked);
                 match outcome {
                     Lock::Held => return LockedCursor::Held(Box::new(cursor)),
@@ -264,6 +268,11 @@ pub fn is_known(tables: &Tables, gid: i64, pid: i64) -> bool {
     from_newest(&tables.cursor().borrow(), gid, pid, |_, _| ()).is_some()
 }
 
+/// Like [`is_known`], with one index scan, which may miss a cursor that is being updated.
+pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
+    scan_from(&tables.cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
+}
+
 /// Returns the highest offset that another transaction has leased to the group in the partition. If another transaction
 /// is changing the group's cursor but no lease is visible, counts the group's next message as leased.
 pub fn leased_upto(tables: &Tables, gid: i64, pid: i64, now: i64) -> Option<i64> {
@@ -337,16 +346,9 @@ pub fn replace(tables: &Tables, cursor: &Cursor) {
         return;
     }
     table.insert_next_state(&row(cursor.seq + 1));
-    match cursor.tid {
-        Some(tid) => table.delete(tid),
-        None => cancel_creation(cursor.gid, cursor.pid),
+    if let Some(tid) = cursor.tid {
+        table.delete(tid);
     }
-}
-
-/// Releases the advisory lock with which [`lock_newest`] reserves the right to create a missing cursor. Inserting a
-/// cursor also releases its advisory lock, so that creating many cursors does not fill PostgreSQL's lock table.
-pub fn cancel_creation(gid: i64, pid: i64) {
-    unlock(Creation::Cursor(gid, pid));
 }
 
 /// Returns the group id and partition id of each cursor in which `lease` might be stored, in the order in which to lock
@@ -396,11 +398,10 @@ fn pairs(tables: &Tables, index: usize, key: Value<'_>) -> Vec<(i64, i64)> {
     found
 }
 
-/// Deletes a cursor that the caller has locked. If the cursor is not stored yet, gives up the right to create it.
+/// Deletes a cursor that the caller has locked.
 pub fn remove(tables: &Tables, cursor: &Cursor) {
-    match cursor.tid {
-        Some(tid) => tables.cursor().borrow().delete(tid),
-        None => cancel_creation(cursor.gid, cursor.pid),
+    if let Some(tid) = cursor.tid {
+        tables.cursor().borrow().delete(tid);
     }
 }
 

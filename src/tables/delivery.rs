@@ -6,8 +6,8 @@ use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Strength, Tid};
-use crate::pg::table::Tables;
-use crate::tables::scan_starts::{BoundedScan, Scanned};
+use crate::pg::table::{Table, Tables};
+use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use queen_core::id::{lease_id, unix_micros};
 use queen_core::scan_start::ScanStart;
@@ -15,7 +15,7 @@ use std::cell::Cell;
 
 /// The offsets of consecutive messages that a group has received together, and the state of their delivery. Times are
 /// microseconds since 2000-01-01 UTC.
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 pub struct Delivery {
     pub gid: i64,
     pub pid: i64,
@@ -62,6 +62,10 @@ impl Delivery {
         self.last - self.first + 1
     }
 
+    pub fn contains(&self, offset: i64) -> bool {
+        (self.first..=self.last).contains(&offset)
+    }
+
     /// Returns whether a consumer has a valid lease on this delivery's messages. A lease cannot expire during the
     /// transaction that created it, because no other consumer can get its messages yet.
     pub fn is_leased(&self, now: i64) -> bool {
@@ -88,11 +92,29 @@ fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
     Some(delivery)
 }
 
-pub fn insert(tables: &Tables, delivery: &Delivery) {
-    tables.delivery().borrow().insert_next_state(&[
+/// Stores a delivery, and returns its `due_at`. That is the current time instead of one that is long past, because the
+/// scans of other backends begin at a recent time, and would miss the row.
+pub fn insert(tables: &Tables, delivery: &Delivery) -> i64 {
+    let table = tables.delivery().borrow();
+    let is_late = |time: i64| clock::now() > time.saturating_add(MAX_WRITE_DELAY / 2);
+    let mut due_at = delivery.due_at;
+    loop {
+        if is_late(due_at) {
+            due_at = clock::now();
+        }
+        let tid = insert_row(&table, delivery, due_at);
+        if !is_late(due_at) {
+            return due_at;
+        }
+        table.delete(tid);
+    }
+}
+
+fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
+    table.insert_next_state(&[
         Value::Int8(delivery.gid),
         Value::Int8(delivery.pid),
-        Value::Time(delivery.due_at),
+        Value::Time(due_at),
         Value::Int8(delivery.first),
         Value::Int8(delivery.last),
         Value::opt_uuid(delivery.lease),
@@ -100,7 +122,7 @@ pub fn insert(tables: &Tables, delivery: &Delivery) {
         Value::Int4(delivery.failures),
         Value::Int4(delivery.deferrals),
         Value::opt_time(delivery.failing_since),
-    ]);
+    ])
 }
 
 /// Deletes a row of the table `delivery` that the caller has locked.
@@ -141,6 +163,28 @@ pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
 /// Returns a consumer group's deliveries in one partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
+}
+
+/// Returns the committed delivery that contains the offset.
+pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Delivery> {
+    of_partition(tables, gid, pid).into_iter().find(|one| one.contains(offset))
+}
+
+/// Returns a group's committed deliveries with a live lease, in the order in which transactions must lock them.
+pub fn leased(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
+    let now = clock::now();
+    of_partition(tables, gid, pid).into_iter().filter(|one| one.is_leased(now)).collect()
+}
+
+/// Returns the deliveries that other open transactions have written.
+pub fn uncommitted(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
+    let table = tables.delivery().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    let mut found = Vec::new();
+    while let Some(delivery) = read(&mut scan) {
+        found.extend(matches!(scan.in_progress(), Some(InProgress::Insert(_))).then_some(delivery));
+    }
+    found
 }
 
 /// Returns the earliest time at which a message of the partition can be redelivered to the group. Ignores leases that

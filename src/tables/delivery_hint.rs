@@ -121,8 +121,12 @@ pub fn delete_of_queue(qid: i64) {
     delete_where("gid IN (SELECT gid FROM queen.subscription WHERE qid = $1)", qid);
 }
 
+/// Leaves locked hints to [`delete_orphans`], because the pop that holds one may be waiting for the caller.
 fn delete_where(condition: &str, key: i64) {
-    let statement = format!("DELETE FROM queen.ready WHERE {condition}");
+    let statement = format!(
+        "DELETE FROM queen.ready \
+          WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.ready WHERE {condition} FOR UPDATE SKIP LOCKED))"
+    );
     spi::execute("deleting delivery hints", &statement, &[key.into()]);
 }
 

@@ -2,16 +2,13 @@
 //! work at once (see [`queen_core::parallel::Received`]). If the table has several rows for one group and partition,
 //! the row with the highest sequence number (`seq`) is current, even if it is uncommitted.
 
-use crate::pg::advisory_lock::{Creation, lock, share, unlock_shared};
+use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::spi;
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
-use crate::tables::partition::Partition;
-use crate::tables::queue::Queue;
-use crate::tables::subscription::Subscription;
 use crate::tables::{partition, subscription};
 use queen_core::parallel::{Received, Writer};
 
@@ -19,16 +16,19 @@ thread_local! {
     static LAST_ROW: NewestRowCache<(i64, i64)> = const { NewestRowCache::new() };
 }
 
-/// Returns whether several consumers of the group may work on the partition at the same time. A group that gets only
-/// the newest message of each partition (conflation) never consumes a partition in parallel.
-pub fn is_parallel(queue: &Queue, partition: &Partition, group: &Subscription) -> bool {
-    queue.options.parallel.includes(&partition.name) && !group.conflation
-}
-
 pub struct Newest {
     pub received: Received,
     pub writer: Writer,
+    /// The other open transaction that has written the row, if any.
+    pub other: Option<InProgress>,
     pub tid: Tid,
+}
+
+impl Newest {
+    fn of(scan: &Scan<'_>, (received, tid): (Received, Tid)) -> Newest {
+        let other = scan.in_progress().filter(|other| matches!(other, InProgress::Insert(_)));
+        Newest { received, writer: scan.writer(), other, tid }
+    }
 }
 
 fn from_row(row: &Row<'_>) -> (Received, Tid) {
@@ -50,13 +50,13 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
     for (from, visibility) in starts.chain([(0, Visibility::LatestSnapshot)]) {
         let mut scan = scan_from(&table, gid, pid, from, visibility);
         let mut found = false;
-        while let Some((received, tid)) = scan.backward().map(|row| from_row(&row)) {
-            let writer = scan.writer();
-            if !found && writer == Writer::Committed {
-                LAST_ROW.with(|cache| cache.set((gid, pid), received.row));
+        while let Some(row) = scan.backward().map(|row| from_row(&row)) {
+            let row = Newest::of(&scan, row);
+            if !found && row.writer == Writer::Committed {
+                LAST_ROW.with(|cache| cache.set((gid, pid), row.received.row));
             }
             found = true;
-            if !visit(Newest { received, writer, tid }) {
+            if !visit(row) {
                 return;
             }
         }
@@ -83,29 +83,38 @@ pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
     scan_from(&tables.parallel_cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
 }
 
-/// Returns the state (running, committed or rolled back) of the transaction that wrote version number `row` of a
-/// consumer group's cursor, and the TID of that version.
-pub fn writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> (Writer, Option<Tid>) {
+/// Returns version number `row` of a group's cursor, committed or not.
+pub fn row(tables: &Tables, gid: i64, pid: i64, row: i64) -> Option<Newest> {
     let table = tables.parallel_cursor().borrow();
     let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    match scan.forward().map(|row| row.tid) {
-        Some(tid) => (scan.writer(), Some(tid)),
-        None => (Writer::RolledBack, None),
-    }
+    let found = scan.forward().map(|row| from_row(&row))?;
+    Some(Newest::of(&scan, found))
 }
 
-/// Returns whether the transaction that wrote a version of a consumer group's cursor is running, committed or rolled
-/// back, but counts the current transaction as committed.
-pub fn other_writer(tables: &Tables, gid: i64, pid: i64, row: i64) -> Writer {
+/// Returns the newest version that is committed, or that this transaction has written.
+pub fn committed(tables: &Tables, gid: i64, pid: i64) -> Option<Received> {
     let table = tables.parallel_cursor().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
-    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    match scan.forward().map(|_| ()) {
-        Some(()) if matches!(scan.in_progress(), Some(InProgress::Insert(_))) => Writer::Running,
-        Some(()) => Writer::Committed,
-        None => Writer::RolledBack,
+    let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
+    let newest_from =
+        |from| scan_from(&table, gid, pid, from, Visibility::LatestSnapshot).backward().map(|row| from_row(&row).0);
+    cached.and_then(newest_from).or_else(|| newest_from(0))
+}
+
+/// Removes the ranges of committed pops from a result of [`committed`]. May return a newer version.
+pub fn without_committed_pops(tables: &Tables, gid: i64, pid: i64, mut received: Received) -> Received {
+    let mut rows = vec![received.row];
+    if let Some(oldest) = received.taken.iter().map(|taken| taken.row).min().filter(|&oldest| oldest < received.row) {
+        // Read all rows with one snapshot, because the next pop deletes those of committed pops.
+        let table = tables.parallel_cursor().borrow();
+        let mut scan = scan_from(&table, gid, pid, oldest, Visibility::LatestSnapshot);
+        while let Some(row) = scan.forward() {
+            received = from_row(&row).0;
+            rows.push(received.row);
+        }
     }
+    received.taken.retain(|taken| !rows.contains(&taken.row));
+    received
 }
 
 /// Returns whether the group has received all messages up to the offset `tail`, or will have received them if running
@@ -141,23 +150,20 @@ pub fn forget_places() {
     LAST_ROW.with(NewestRowCache::clear);
 }
 
-/// Deletes outdated versions of the consumer groups' cursors, which reappear if the transaction that replaced them is
-/// rolled back. Does not wait for locked rows, because a consumer may keep its transaction open for a long time.
+/// Deletes the cursors that newer ones have replaced. They reappear if the pop that deleted them rolls back after
+/// another pop has built on it. Does not wait for locked rows, because a consumer's transaction may stay open for long.
 pub fn remove_outdated() -> i64 {
-    spi::as_owner(|client| {
-        client
-            .update(
-                "DELETE FROM queen.parallel_cursor WHERE ctid = ANY (ARRAY( \
-                   SELECT c.ctid FROM queen.parallel_cursor c WHERE c.seq < \
-                     (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = c.gid AND n.pid = c.pid \
-                       ORDER BY n.seq DESC LIMIT 1) \
-                      FOR UPDATE SKIP LOCKED))",
-                None,
-                &[],
-            )
-            .map(|done| done.len() as i64)
-    })
-    .unwrap_or_else(|e| pgrx::error!("removing outdated cursors: {e}"))
+    let parallel = "DELETE FROM queen.parallel_cursor WHERE ctid = ANY (ARRAY( \
+           SELECT c.ctid FROM queen.parallel_cursor c WHERE c.seq < \
+             (SELECT n.oldest FROM queen.parallel_cursor n WHERE n.gid = c.gid AND n.pid = c.pid \
+               ORDER BY n.seq DESC LIMIT 1) \
+              FOR UPDATE SKIP LOCKED))";
+    // Only 0.1.0 could leave an ordered cursor beside a parallel one.
+    let ordered = "DELETE FROM queen.cursor WHERE ctid = ANY (ARRAY( \
+           SELECT c.ctid FROM queen.cursor c \
+            WHERE EXISTS (SELECT FROM queen.parallel_cursor p WHERE p.gid = c.gid AND p.pid = c.pid) \
+              FOR UPDATE SKIP LOCKED))";
+    [parallel, ordered].into_iter().map(|statement| spi::execute("removing outdated cursors", statement, &[])).sum()
 }
 
 /// Deletes the rows of the table `parallel_cursor` whose group or partition no longer exists.
@@ -201,16 +207,6 @@ pub fn lock_alone(tables: &Tables, gid: i64, pid: i64) {
     }
 }
 
-/// Returns whether another transaction is blocking the group's pops in partitions that are consumed in parallel
-/// ([`lock_alone`]) to change the group's cursors.
-pub fn is_being_moved(gid: i64) -> bool {
-    let is_free = share(Creation::MoveParallelCursor(gid), IfLocked::Skip);
-    if is_free {
-        unlock_shared(Creation::MoveParallelCursor(gid));
-    }
-    !is_free
-}
-
 fn in_progress(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
     let table = tables.parallel_cursor().borrow();
     let mut scan = scan_from(&table, gid, pid, 0, Visibility::IncludingUncommitted);
@@ -235,9 +231,4 @@ pub fn of_group(tables: &Tables, gid: i64) -> Vec<i64> {
     found.sort_unstable();
     found.dedup();
     found
-}
-
-/// Returns whether at least one group of the queue has a row in the table `parallel_cursor`, committed or not.
-pub fn any_of_queue(tables: &Tables, qid: i64) -> bool {
-    subscription::of_queue(tables, qid).iter().any(|group| !of_group(tables, group.gid).is_empty())
 }

@@ -85,6 +85,15 @@ pub fn is_known(tables: &Tables, gid: i64) -> bool {
         .any(|visibility| table.scan(1, &keys, visibility).forward().is_some())
 }
 
+/// Returns whether the group is registered now, or will be if an open transaction commits.
+pub fn may_be_registered(tables: &Tables, gid: i64) -> bool {
+    let table = tables.subscription().borrow();
+    let mut scan = table.scan(1, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+    let flags: Vec<bool> = std::iter::from_fn(|| scan.forward().map(|row| row.bool(3))).collect();
+    // The scan finds no row if the group is registered at this very moment.
+    flags.is_empty() || flags.contains(&true)
+}
+
 /// Returns all consumer groups of a queue, including uncommitted groups.
 pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted, Visibility::LatestSnapshot])

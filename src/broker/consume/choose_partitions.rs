@@ -1,38 +1,25 @@
 //! Chooses the partitions of a queue from which a pop claims messages. For a pop from several queues,
 //! [`crate::broker::consume::matching_queues`] finds the queues.
 
-use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, claim};
-use crate::broker::consume::delivery_hints;
+use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
+use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
 use crate::broker::groups::subscribe;
+use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::advisory_lock::{Creation, lock, unlock};
+use crate::pg::advisory_lock::{Creation, Guard};
 use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::delivery;
 use crate::tables::delivery_hint::{self, DueHint, Hint};
-use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::segment;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
-use queen_core::options::{Interface, Parallel};
+use queen_core::options::Interface;
 use std::collections::HashMap;
 
 /// Number of partitions per query when a pop checks all partitions of a queue.
 const SWEEP_PAGE: usize = 256;
-
-/// The outcome of a pop's attempt to read a partition.
-enum Handled {
-    /// The pop has leased the partition, or has postponed the partition's next delivery. One delivery hint (a row of
-    /// the table `ready`) is enough to make later pops check the partition, so this pop deletes any further hints that
-    /// lead it there.
-    HasHint,
-    /// The pop has delivered messages, and other consumers of the group may still pop from the partition. The pop keeps
-    /// the partition's other delivery hints, because later pops may need them to find further messages.
-    Delivered,
-}
 
 /// Logs a warning and lets the pop continue with other partitions if `e` reports damaged messages or an unsupported
 /// storage format. Returns the error `e` unchanged if it is not about unreadable messages.
@@ -109,8 +96,7 @@ impl<'a> Search<'a> {
 
 impl Search<'_> {
     pub(super) fn is_complete(&self) -> bool {
-        let request = &self.request;
-        request.messages <= 0 || request.bytes == 0 || request.is_full.get() || self.partitions == 0
+        self.request.budget.is_spent() || self.partitions == 0
     }
 
     /// Returns whether the group gets only the newest message of each partition. If the group does not exist yet, the
@@ -145,30 +131,33 @@ impl Search<'_> {
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
-        // The queue option `concurrency` applies only to partitions consumed in parallel, and a group that gets only
-        // each partition's newest message (`conflation`) never consumes a partition in parallel.
-        if limit == 0 || group.conflation {
+        // A conflating group has no parallel partitions, and `auto_ack` leases nothing.
+        if limit == 0 || group.conflation || self.request.auto_ack {
             return pop(self);
         }
-        lock(Creation::Concurrency(group.gid), IfLocked::Wait);
-        let free = delivery::at_work(self.tables, group.gid).free(limit, None).max(0);
-        let too_many = (self.request.messages - free).max(0);
-        self.request.messages -= too_many;
-        let popped = if self.request.messages > 0 { pop(self) } else { Ok(()) };
-        self.request.messages += too_many;
-        unlock(Creation::Concurrency(group.gid));
+        let _turn = Guard::exclusive(Creation::Concurrency(group.gid), IfLocked::Wait);
+        let withheld = self.request.budget.withhold_above(delivery::at_work(self.tables, group.gid).free(limit, None));
+        let popped = if self.is_complete() { Ok(()) } else { pop(self) };
+        self.request.budget.messages += withheld;
         popped
     }
 
-    /// Adds messages of one partition to the result of the pop.
-    fn add(&mut self, batches: Vec<Batch>) {
-        for batch in &batches {
-            self.request.messages -= batch.last - batch.first + 1;
-            self.request.bytes = self.request.bytes.saturating_sub(batch.bytes);
-        }
-        self.request.has_messages = true;
-        self.partitions -= 1;
+    /// Claims messages of one partition, and adds them to the result. Returns whether there were any, and when to come
+    /// back.
+    fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
+        let Claim { batches, revisit } = claim(consumer, &mut self.request, found_by)?;
+        let has_found = !batches.is_empty();
+        self.partitions -= usize::from(has_found);
         self.found.extend(batches);
+        Ok((has_found, revisit))
+    }
+
+    /// Like [`Self::claim`], but lets the pop go on with other partitions if this one is damaged.
+    fn try_claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
+        self.claim(consumer, found_by).or_else(|e| {
+            skip_damaged(consumer.queue, consumer.partition, e)?;
+            Ok((false, Revisit::At(clock::now() + DAMAGED_RETRY_INTERVAL)))
+        })
     }
 
     /// Pops from the partition that the client has named. Creates the group if it does not exist, but does not create
@@ -195,14 +184,8 @@ impl Search<'_> {
             return Ok(());
         }
         delivery_hints::renew_for_active_group(self.tables, &queue, group.gid);
-        self.within_limit(&queue, &group, |pop| {
-            match claim(pop.tables, &queue, &partition, &group, &pop.request, FoundBy::NameOrSweep)? {
-                Claim::Batch(batch) => pop.add(vec![*batch]),
-                Claim::Parallel { batches, .. } => pop.add(batches),
-                Claim::NotBefore(_) | Claim::Empty(_) | Claim::Busy => {}
-            }
-            Ok(())
-        })
+        let consumer = Consumer { tables: self.tables, queue: &queue, partition: &partition, group: &group };
+        self.within_limit(&queue, &group, |pop| pop.claim(&consumer, FoundBy::Name).map(|_| ()))
     }
 
     fn new_group(&self) -> NewSubscription {
@@ -246,175 +229,94 @@ impl Search<'_> {
 
     fn follow_hints(&mut self, queue: &Queue, group: &Subscription) -> Result<()> {
         let tables = self.tables;
-        let mut handled: HashMap<i64, Handled> = HashMap::new();
-        let mut skipped = 0;
-        let limit = queue.options.concurrency_limits().partition;
-        let (mut hints, mut at_work) = (0, None);
+        // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
+        let mut handled: HashMap<i64, bool> = HashMap::new();
+        let limit = if self.request.auto_ack { 0 } else { queue.options.concurrency_limits().partition };
+        let (mut skipped, mut at_work) = (0, None);
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
-            hints += 1;
-            // Skip partitions in which the consumer group has reached its concurrency limit, because [`claim`] would
-            // need one query per partition to detect that.
-            if limit > 0 && hints > 1 {
+            // Count the leases once for all partitions, because a claim would count them for each.
+            if limit > 0 && !due.is_oldest {
                 let at_work = at_work.get_or_insert_with(|| delivery::at_work(tables, group.gid));
                 if at_work.free(limit, Some(hint.pid)) <= 0 {
                     return Ok(true);
                 }
             }
-            match hint.sweep_after() {
-                Some(after) if due.in_progress.is_some() => self.sweep_beside_other(queue, group, after)?,
-                Some(after) => self.sweep(queue, group, hint, after)?,
-                None if due.in_progress.is_some() => {
-                    if !handled.contains_key(&hint.pid) && self.claim_beside_other(queue, group, hint)? {
-                        handled.insert(hint.pid, Handled::Delivered);
-                    }
+            match (hint.sweep_after(), handled.get(&hint.pid)) {
+                (Some(after), _) if due.in_progress.is_some() => self.sweep_beside_other(queue, group, after)?,
+                (Some(after), _) => self.sweep(queue, group, hint, after)?,
+                (None, Some(true)) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
+                (None, Some(_)) => {}
+                (None, None) => {
+                    handled.extend(self.follow_hint(queue, group, due, &mut skipped)?.map(|has| (hint.pid, has)))
                 }
-                None => match handled.get(&hint.pid) {
-                    // Delete this delivery hint, because another one already makes later pops check the same partition.
-                    Some(Handled::HasHint) => delivery_hints::remove_followed(tables, hint),
-                    Some(Handled::Delivered) => {}
-                    None => {
-                        if let Some(now) = self.follow_hint(queue, group, due, &mut skipped)? {
-                            handled.insert(hint.pid, now);
-                        }
-                    }
-                },
             }
             Ok(!self.is_complete())
         })
     }
 
-    /// Claims messages of a partition while another transaction inserts or deletes the delivery hint that points pops
-    /// to it. Does nothing unless the partition is consumed in parallel. Returns whether any messages were claimed.
-    fn claim_beside_other(&mut self, queue: &Queue, group: &Subscription, hint: &Hint) -> Result<bool> {
-        if queue.options.parallel == Parallel::None {
-            return Ok(false);
-        }
-        let partition = partition::by_pid(self.tables, hint.pid).filter(|one| is_parallel(queue, one, group));
-        let Some(partition) = partition else { return Ok(false) };
-        match claim(self.tables, queue, &partition, group, &self.request, FoundBy::NameOrSweep) {
-            Ok(Claim::Parallel { batches, .. }) => {
-                self.add(batches);
-                Ok(true)
-            }
-            Ok(_) => Ok(false),
-            Err(e) => skip_damaged(queue, &partition, e).map(|()| false),
-        }
-    }
-
-    /// Claims messages of the partition to which a delivery hint has pointed the pop. Returns `None` if the pop may try
-    /// the partition again, because it has neither claimed messages nor postponed the partition's delivery hint. The
-    /// argument `skipped` counts the leased partitions that the pop has passed over (see
-    /// [`delivery_hints::if_leased`]).
+    /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
+    /// due hints are needless now, or `None` if the pop may try it again. `skipped` counts the partitions that the pop
+    /// has passed because they were in use.
     fn follow_hint(
         &mut self,
         queue: &Queue,
         group: &Subscription,
         due: &DueHint,
         skipped: &mut usize,
-    ) -> Result<Option<Handled>> {
-        let hint = &due.hint;
-        let Some(partition) = partition::by_pid(self.tables, hint.pid) else {
-            // If the partition's creation is not committed yet, keep the delivery hint that points later pops to it.
-            if !partition::is_known(self.tables, hint.pid) {
-                delivery_hints::remove_followed(self.tables, hint);
+    ) -> Result<Option<bool>> {
+        let (tables, hint) = (self.tables, &due.hint);
+        let Some(partition) = &partition::by_pid(tables, hint.pid) else {
+            // Keep the hint of a partition whose creation is not committed yet.
+            if !partition::is_known(tables, hint.pid) {
+                delivery_hints::remove_followed(tables, hint);
             }
             return Ok(None);
         };
-        let found_by = FoundBy::Hint(due, delivery_hints::if_leased(hint, *skipped));
-        match claim(self.tables, queue, &partition, group, &self.request, found_by) {
-            Ok(Claim::Busy) => {
-                *skipped += 1;
-                Ok(None)
-            }
-            Ok(Claim::Empty(committed)) => {
-                // If the partition has uncommitted messages, keep the delivery hint that points pops to it, because
-                // their push may rely on this hint instead of writing its own.
-                if !self.has_uncommitted_messages(&partition, committed) {
-                    delivery_hints::remove_followed(self.tables, hint);
-                }
-                Ok(None)
-            }
-            Ok(Claim::NotBefore(time)) => {
-                let postponed = delivery_hints::postpone(self.tables, group.gid, hint, time);
-                Ok(postponed.then_some(Handled::HasHint))
-            }
-            Ok(Claim::Batch(batch)) => {
-                let handled = if batch.lease.is_some() { Handled::HasHint } else { Handled::Delivered };
-                self.add(vec![*batch]);
-                Ok(Some(handled))
-            }
-            Ok(Claim::Parallel { batches, may_have_more }) => {
-                if may_have_more {
-                    delivery_hints::end_turn(self.tables, group.gid, hint);
-                } else {
-                    delivery_hints::remove_followed(self.tables, hint);
-                }
-                self.add(batches);
-                Ok(Some(Handled::Delivered))
-            }
-            Err(e) => {
-                skip_damaged(queue, &partition, e)?;
-                let postponed = delivery_hints::postpone_damaged(self.tables, group.gid, hint);
-                Ok(postponed.then_some(Handled::HasHint))
-            }
+        let consumer = &Consumer { tables, queue, partition, group };
+        if due.in_progress.is_some() {
+            // Another transaction is changing the hint. It has the partition to itself, unless that is shared.
+            return Ok((consumer.may_share() && self.try_claim(consumer, FoundBy::Name)?.0).then_some(false));
         }
+        let (has_found, revisit) =
+            self.try_claim(consumer, FoundBy::Hint(due, delivery_hints::if_leased(hint, *skipped)))?;
+        match revisit {
+            Revisit::Arranged => return Ok(Some(!self.request.auto_ack)),
+            Revisit::At(time) => return Ok(delivery_hints::postpone(tables, group.gid, hint, time).then_some(true)),
+            Revisit::Never => _ = delivery_hints::remove_followed(tables, hint),
+            Revisit::Soon if has_found => delivery_hints::end_turn(tables, group.gid, hint),
+            Revisit::Soon => *skipped += 1,
+        }
+        Ok(has_found.then_some(false))
     }
 
     /// Claims messages from the queue's partitions one by one, beginning with the first partition id above `after`.
     /// Once the pop has enough messages, leaves the remaining partitions to the next pop.
     fn sweep(&mut self, queue: &Queue, group: &Subscription, hint: &Hint, mut after: i64) -> Result<()> {
-        if !delivery_hints::take_sweep(self.tables, hint) {
+        let tables = self.tables;
+        if !delivery_hints::remove_followed(tables, hint) {
             return Ok(());
         }
         loop {
-            let page = partition::after_with_uncommitted(self.tables, queue.qid, after, SWEEP_PAGE);
-            for (partition, uncommitted) in &page {
+            let page = partition::after_with_uncommitted(tables, queue.qid, after, SWEEP_PAGE);
+            for (partition, is_uncommitted) in &page {
                 if self.is_complete() {
-                    delivery_hints::continue_sweep(self.tables, group.gid, after);
+                    delivery_hints::continue_sweep(tables, group.gid, after);
                     return Ok(());
                 }
                 after = partition.pid;
-                if *uncommitted {
-                    delivery_hints::add_for_new_partition(self.tables, group.gid, partition.pid);
-                    continue;
-                }
-                if is_parallel(queue, partition, group) {
-                    delivery_hints::add_for_received(self.tables, group.gid, partition.pid);
-                }
-                match claim(self.tables, queue, partition, group, &self.request, FoundBy::NameOrSweep) {
-                    Ok(Claim::Batch(batch)) => self.add(vec![*batch]),
-                    Ok(Claim::Parallel { batches, may_have_more }) => {
-                        if may_have_more {
-                            delivery_hints::add_for_busy_partition(self.tables, group.gid, partition.pid);
-                        }
-                        self.add(batches);
-                    }
-                    Ok(Claim::Busy) => delivery_hints::add_for_busy_partition(self.tables, group.gid, partition.pid),
-                    Ok(Claim::NotBefore(time)) => {
-                        delivery_hints::add_for_delay(self.tables, group.gid, partition.pid, time)
-                    }
-                    Ok(Claim::Empty(committed)) => {
-                        if self.has_uncommitted_messages(partition, committed) {
-                            delivery_hints::add_for_open_append(self.tables, group.gid, partition.pid);
-                        }
-                    }
-                    Err(e) => {
-                        skip_damaged(queue, partition, e)?;
-                        delivery_hints::add_for_damaged(self.tables, group.gid, partition.pid);
-                    }
+                // The push that creates a partition may have run before the group existed.
+                let consumer = Consumer { tables, queue, partition, group };
+                match if *is_uncommitted { Revisit::Soon } else { self.try_claim(&consumer, FoundBy::Sweep)?.1 } {
+                    Revisit::Soon => delivery_hints::add(tables, group, partition.pid, clock::now()),
+                    Revisit::At(time) => delivery_hints::add(tables, group, partition.pid, time),
+                    Revisit::Never | Revisit::Arranged => {}
                 }
             }
             if page.len() < SWEEP_PAGE {
                 return Ok(());
             }
         }
-    }
-
-    /// Returns whether an open transaction has appended messages to a partition in which the consumer group has
-    /// finished all visible messages. The argument `committed` is the offset of the group's last finished message.
-    fn has_uncommitted_messages(&self, partition: &Partition, committed: i64) -> bool {
-        segment::tail(self.tables, partition.pid, Visibility::IncludingUncommitted).offset > committed
     }
 
     /// Claims messages from the queue's partitions one by one while a concurrent pop is still finding out which of them
@@ -425,12 +327,7 @@ impl Search<'_> {
             if self.is_complete() {
                 break;
             }
-            match claim(self.tables, queue, &partition, group, &self.request, FoundBy::NameOrSweep) {
-                Ok(Claim::Batch(batch)) => self.add(vec![*batch]),
-                Ok(Claim::Parallel { batches, .. }) => self.add(batches),
-                Ok(_) => {}
-                Err(e) => skip_damaged(queue, &partition, e)?,
-            }
+            self.try_claim(&Consumer { tables: self.tables, queue, partition: &partition, group }, FoundBy::Name)?;
         }
         Ok(())
     }

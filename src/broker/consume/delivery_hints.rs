@@ -19,14 +19,13 @@
 //! If a push races with the acknowledgment of a partition's last message, at least one of them writes a delivery hint
 //! that points pops to the new message, because each writes its own rows before it reads the other's uncommitted rows.
 
+use crate::broker::position::{self, Consumer};
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor};
-use crate::tables::delivery;
+use crate::tables::delivery::{self, Delivery};
 use crate::tables::delivery_hint::{self, DueHint, Hint};
-use crate::tables::parallel_cursor::{self, is_parallel};
-use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::segment;
 use crate::tables::subscription::{self, Subscription};
@@ -34,7 +33,7 @@ use crate::tables::subscription::{self, Subscription};
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
 pub const WINDOW_FULL: i32 = 100;
 /// Time for which pops skip a partition after they have found damaged messages there, in microseconds.
-const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
+pub const DAMAGED_RETRY_INTERVAL: i64 = 60_000_000;
 /// Age, in microseconds, at which a pop replaces the delivery hint that pointed it to a partition instead of reusing
 /// it. An old delivery hint slows pops down, because their index scans start at the oldest hint and read all later
 /// deleted hints that await VACUUM.
@@ -50,33 +49,18 @@ pub fn due_at(queue: &Queue, created_at: i64) -> i64 {
     if delay > 0 { created_at + delay * 1_000_000 } else { created_at.min(clock::now()) }
 }
 
+#[derive(Clone, Copy)]
 pub struct Appended {
     pub before: segment::Tail,
     pub end: i64,
     pub created_at: i64,
 }
 
-/// Records in the table `ready` that the partition has new messages for the group, unless the partition is already
-/// listed there.
-pub fn add_for_append(
-    tables: &Tables,
-    queue: &Queue,
-    partition: &Partition,
-    group: &Subscription,
-    appended: &Appended,
-) {
-    let Appended { before, end, created_at } = *appended;
-    let of_parallel = if is_parallel(queue, partition, group) {
-        parallel_cursor::may_be_drained(tables, group.gid, partition.pid, before.offset)
-    } else {
-        None
-    };
-    // A parallel pop may have replaced the group's cursor since this push has read the queue's options.
-    let has_become_parallel =
-        || before.written_at.is_some() && parallel_cursor::exists(tables, group.gid, partition.pid);
-    let idle = of_parallel
-        .or_else(|| cursor::may_be_drained(tables, group.gid, partition.pid, before.offset))
-        .or_else(|| has_become_parallel().then_some(true))
+/// Leads the group to newly appended messages, unless it is behind and so has a hint already.
+pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
+    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at }) = (*consumer, *appended);
+    let idle = consumer
+        .may_have_caught_up(&before)
         // If a group has never read the partition, only the first push after the start of the group's subscription must
         // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
         // show whether an earlier push has told the group about the partition, so assume that none has.
@@ -89,10 +73,7 @@ pub fn add_for_append(
         delivery_hint::insert(tables, group.gid, due_at(queue, created_at), partition.pid);
     }
     if queue.options.window_buffer > 0 {
-        let committed = parallel_cursor::newest(tables, group.gid, partition.pid)
-            .map(|newest| newest.received.upto)
-            .or_else(|| cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed))
-            .unwrap_or(-1);
+        let committed = consumer.received_upto();
         let full = i64::from(WINDOW_FULL);
         if before.offset - committed < full && end - committed >= full {
             delivery_hint::insert(tables, group.gid, clock::now(), partition.pid);
@@ -100,21 +81,42 @@ pub fn add_for_append(
     }
 }
 
-/// Makes pops visit the partition if it has messages after the group's cursor, even uncommitted ones. The caller has
-/// checked that the partition is neither leased nor waiting for a retry.
-pub fn add_for_rest(tables: &Tables, cursor: &Cursor) {
-    if has_rest(tables, cursor) {
-        delivery_hint::insert(tables, cursor.gid, clock::now(), cursor.pid);
+/// Makes pops visit the partition at `time`.
+pub fn add(tables: &Tables, group: &Subscription, pid: i64, time: i64) {
+    // A group may have been registered since the caller read it, and its sweep may have missed the caller's rows.
+    if group.registered || subscription::may_be_registered(tables, group.gid) {
+        delivery_hint::insert(tables, group.gid, time, pid);
     }
 }
 
-/// Stores a group's cursor and, if its lease or retry pause has changed, updates the time at which pops visit the
-/// partition again.
-pub fn replace_cursor(tables: &Tables, before: &Cursor, after: &Cursor, group: &Subscription) {
-    cursor::replace(tables, after);
-    if group.registered && (before.lease != after.lease || before.not_before != after.not_before) {
-        move_to_cursor(tables, before.hinted_at(), after);
+/// Stores a cursor, and moves the delivery hint if its lease or retry pause has changed.
+pub fn replace_cursor(consumer: &Consumer<'_>, before: &Cursor, after: &Cursor) {
+    cursor::replace(consumer.tables, after);
+    if before.lease != after.lease || before.not_before != after.not_before {
+        move_to_cursor(consumer.tables, consumer.group, before.hinted_at(), after);
     }
+}
+
+/// Calls [`position::move_all`], and updates the hints.
+pub fn move_group(tables: &Tables, group: &Subscription, pids: &[i64], target: impl Fn(i64) -> i64) {
+    position::move_all(tables, group.gid, pids, &target, &mut |pid, upto, cursors| match cursors {
+        Some((before, after)) if group.registered => move_to_cursor(tables, group, before.hinted_at(), after),
+        _ if segment::tail(tables, pid, Visibility::IncludingUncommitted).offset > upto => {
+            add(tables, group, pid, clock::now())
+        }
+        _ => {}
+    });
+}
+
+/// Stores the cursor of a pop that has followed no hint, and deletes the hint of its messages, the oldest of which was
+/// stored at `written_at`.
+pub fn replace_found_cursor(consumer: &Consumer<'_>, former_end: Option<i64>, cursor: &Cursor, written_at: i64) {
+    let Consumer { tables, queue, group, .. } = *consumer;
+    cursor::replace(tables, cursor);
+    if group.registered {
+        delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
+    }
+    move_to_cursor(tables, group, former_end, cursor);
 }
 
 /// Stores the group's cursor after a pop has claimed messages. Keeps the delivery hint that points pops to the
@@ -149,13 +151,20 @@ pub fn replace_claimed_cursor(tables: &Tables, cursor: &mut Cursor, due: &DueHin
 /// that pointed the last pop to the partition (`cursor.hint_at`) until the group has caught up or must wait for a
 /// retry. If the group's cursor refers to no existing delivery hint, writes a new one if the partition is leased, waits
 /// for a retry or has unread messages.
-pub fn move_to_cursor(tables: &Tables, former_end: Option<i64>, cursor: &Cursor) {
-    let Some(hint) = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid)) else {
-        return move_to(tables, former_end, cursor, cursor.hinted_at());
-    };
+pub fn move_to_cursor(tables: &Tables, group: &Subscription, former_end: Option<i64>, cursor: &Cursor) {
+    if !group.registered {
+        return;
+    }
+    let kept = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid));
     if let Some(time) = former_end {
         delivery_hint::delete_exact(tables, cursor.gid, time, cursor.pid);
     }
+    let Some(hint) = kept else {
+        if let Some(time) = cursor.hinted_at().or_else(|| has_rest(tables, cursor).then(clock::now)) {
+            delivery_hint::insert(tables, cursor.gid, time, cursor.pid);
+        }
+        return;
+    };
     if cursor.not_before.is_some() || (cursor.lease.is_none() && !has_rest(tables, cursor)) {
         delivery_hint::delete(tables, &hint);
     }
@@ -191,27 +200,6 @@ fn has_rest(tables: &Tables, cursor: &Cursor) -> bool {
         || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed
 }
 
-/// Makes pops skip the partition until `time`, because its next message is delayed until then.
-pub fn move_to_delay(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, time: i64) {
-    move_to(tables, former_end, cursor, Some(time));
-}
-
-fn move_to(tables: &Tables, former_end: Option<i64>, cursor: &Cursor, next: Option<i64>) {
-    if let Some(time) = former_end {
-        delivery_hint::delete_exact(tables, cursor.gid, time, cursor.pid);
-    }
-    match next {
-        Some(time) => delivery_hint::insert(tables, cursor.gid, time, cursor.pid),
-        None => add_for_rest(tables, cursor),
-    }
-}
-
-/// Deletes the delivery hint that points pops to new messages, after a pop has found them in another way, such as by
-/// partition name. `written_at` is the time at which the oldest popped message was stored.
-pub fn remove_for_found_messages(tables: &Tables, queue: &Queue, cursor: &Cursor, written_at: i64) {
-    delivery_hint::delete_exact(tables, cursor.gid, due_at(queue, written_at), cursor.pid);
-}
-
 /// What a pop does when it finds that a partition is already leased.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum IfLeased {
@@ -228,10 +216,10 @@ pub fn if_leased(hint: &Hint, skipped: usize) -> IfLeased {
     if skipped < MAX_SKIPPED && !is_old { IfLeased::Skip } else { IfLeased::MoveHint }
 }
 
-/// Deletes the delivery hint that pointed a pop to a partition, after the caller has checked that later pops will miss
-/// no message without it.
-pub fn remove_followed(tables: &Tables, hint: &Hint) {
-    delivery_hint::delete(tables, hint);
+/// Deletes a hint that a pop has followed, after the caller has checked that later pops miss nothing without it. Returns
+/// `false` if another transaction has locked or deleted it.
+pub fn remove_followed(tables: &Tables, hint: &Hint) -> bool {
+    delivery_hint::delete(tables, hint)
 }
 
 /// Postpones one delivery hint, so that it points the group's pops to its partition only from `time` on. Returns
@@ -246,68 +234,46 @@ pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
     taken
 }
 
-/// Postpones a delivery hint that points pops to a partition with damaged messages, so that they read other partitions
-/// first. Returns `false` if another transaction has locked or deleted the table row `hint`.
-pub fn postpone_damaged(tables: &Tables, gid: i64, hint: &Hint) -> bool {
-    let taken = delivery_hint::delete(tables, hint);
-    if taken {
-        add_for_damaged(tables, gid, hint.pid);
-    }
-    taken
-}
-
-/// Makes pops try a partition with damaged messages again later.
-pub fn add_for_damaged(tables: &Tables, gid: i64, pid: i64) {
-    delivery_hint::insert(tables, gid, clock::now() + DAMAGED_RETRY_INTERVAL, pid);
-}
-
-/// Makes pops visit a partition that an uncommitted push is creating, because the push may have run before this
-/// consumer group existed, and so not recorded that the group has messages there.
-pub fn add_for_new_partition(tables: &Tables, gid: i64, pid: i64) {
-    delivery_hint::insert(tables, gid, clock::now(), pid);
-}
-
-/// Makes later pops visit a partition whose messages a pop could not claim, for example because the group's cursor was
-/// locked.
-pub fn add_for_busy_partition(tables: &Tables, gid: i64, pid: i64) {
-    delivery_hint::insert(tables, gid, clock::now(), pid);
-}
-
-/// Makes later pops visit a partition whose messages a pop could not claim because their push had not committed yet.
-pub fn add_for_open_append(tables: &Tables, gid: i64, pid: i64) {
-    delivery_hint::insert(tables, gid, clock::now(), pid);
-}
-
-/// Makes pops visit a partition at `time`, when the delay of its messages ends.
-pub fn add_for_delay(tables: &Tables, gid: i64, pid: i64, time: i64) {
-    delivery_hint::insert(tables, gid, time, pid);
-}
-
-/// [`add_for_delivery`] rounds redelivery times up to a multiple of this interval (in microseconds), so that one table
-/// row can schedule many redeliveries. Rounding up the time of a redelivery can delay it by up to 100 milliseconds.
+/// Leases that end within the same interval, in microseconds, share one hint at its end.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
 
-/// For a partition that is consumed in parallel, makes pops visit it at `time`, when some of its messages can be
-/// redelivered.
-pub fn add_for_delivery(tables: &Tables, gid: i64, pid: i64, time: i64) {
+/// Stores a delivery of a parallel partition, with a hint for the end of its lease or pause.
+pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
+    let due_at = delivery::insert(consumer.tables, delivery);
+    add_for_delivery(consumer, &Delivery { due_at, ..*delivery });
+}
+
+/// Stores the rest of a delivery that was due at `hinted_at`, and has a hint for that time.
+pub fn store_rest(consumer: &Consumer<'_>, rest: &Delivery, hinted_at: i64) {
+    let due_at = delivery::insert(consumer.tables, rest);
+    if due_at != hinted_at {
+        add_for_delivery(consumer, &Delivery { due_at, ..*rest });
+    }
+}
+
+/// Writes the hints for all deliveries of a partition. They have none if the group has popped only by partition name, or
+/// if they come from an ordered cursor.
+pub fn add_for_deliveries(consumer: &Consumer<'_>) {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    // Read the uncommitted ones first, so that none is missed that commits in between.
+    for delivery in delivery::uncommitted(tables, gid, pid).iter().chain(&delivery::of_partition(tables, gid, pid)) {
+        add_shared(consumer, delivery.due_at);
+    }
+}
+
+fn add_for_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
+    match delivery.lease {
+        Some(_) => add_shared(consumer, delivery.due_at),
+        None => add(consumer.tables, consumer.group, delivery.pid, delivery.due_at),
+    }
+}
+
+fn add_shared(consumer: &Consumer<'_>, time: i64) {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
-    if delivery_hint::find(tables, gid, time, pid).is_none() {
-        delivery_hint::insert(tables, gid, time, pid);
+    if !consumer.group.registered || delivery_hint::find(tables, gid, time, pid).is_none() {
+        add(tables, consumer.group, pid, time);
     }
-}
-
-/// Schedules a check of a parallel partition for each time at which one of the group's unfinished messages is due for
-/// redelivery. Call this function when a group that has so far named a partition in every pop begins to pop from any
-/// partition, because such a group has no delivery hints for its redeliveries yet.
-pub fn add_for_received(tables: &Tables, gid: i64, pid: i64) {
-    for delivery in delivery::of_partition(tables, gid, pid) {
-        add_for_delivery(tables, gid, pid, delivery.due_at);
-    }
-}
-
-/// Makes pops check the partition at `time` to redeliver messages, for example after a nack.
-pub fn add_for_returned(tables: &Tables, gid: i64, pid: i64, time: i64) {
-    delivery_hint::insert(tables, gid, time, pid);
 }
 
 /// Maximum time, in microseconds, for which pops stay with a partition that is consumed in parallel before other
@@ -322,51 +288,20 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
-/// Starts a sweep (a check of all partitions for messages) by deleting the table row that asks for it. A caller that
-/// stops before the queue's last partition must call [`continue_sweep`], so that the next pop checks the rest. Returns
-/// `false` if another transaction has already started to check the same partitions for messages.
-pub fn take_sweep(tables: &Tables, sweep: &Hint) -> bool {
-    delivery_hint::delete(tables, sweep)
+/// Makes the group's pops check all partitions, after a change that may have left messages without a hint.
+pub fn sweep(tables: &Tables, group: &Subscription) {
+    if group.registered {
+        continue_sweep(tables, group.gid, 0);
+    }
 }
 
-/// Makes the group's next pop search for messages in the partitions whose ids are greater than the argument `after`.
+/// Makes the group's next pop check the partitions whose ids are greater than `after`.
 pub fn continue_sweep(tables: &Tables, gid: i64, after: i64) {
     delivery_hint::insert_sweep(tables, gid, after);
 }
 
-/// Makes a group check all partitions for existing messages when it starts to pop without naming a partition.
-pub fn sweep_for_new_group(tables: &Tables, gid: i64) {
-    delivery_hint::insert_sweep(tables, gid, 0);
-}
-
-/// Makes a consumer group check all partitions for messages after the group was paused and resumed. Pausing or resuming
-/// a group replaces its row in the table `subscription`, so a concurrent push may have missed that row and not
-/// announced its messages to the group.
-pub fn sweep_for_resumed_group(tables: &Tables, gid: i64) {
-    delivery_hint::insert_sweep(tables, gid, 0);
-}
-
-/// Makes a group check all partitions after its subscription was changed to start at an earlier time, because pops
-/// might otherwise not find the older messages.
-pub fn sweep_for_new_start(tables: &Tables, gid: i64) {
-    delivery_hint::insert_sweep(tables, gid, 0);
-}
-
-/// Makes each group check all partitions after the queue's delivery delay was shortened, because pops would otherwise
-/// find the waiting messages only after the old delay.
-pub fn sweep_for_shorter_delay(tables: &Tables, qid: i64) {
-    for group in subscription::of_queue(tables, qid).iter().filter(|group| group.registered) {
-        delivery_hint::insert_sweep(tables, group.gid, 0);
-    }
-}
-
 pub fn remove_of_group(gid: i64) {
     delivery_hint::delete_of_group(gid);
-}
-
-/// Makes a group check all partitions for messages when it starts over after its progress was deleted.
-pub fn sweep_for_restarted_group(tables: &Tables, gid: i64) {
-    delivery_hint::insert_sweep(tables, gid, 0);
 }
 
 pub fn remove_of_queue(qid: i64) {

@@ -6,4 +6,5 @@ pub mod delivery_hints;
 pub mod matching_queues;
 pub mod next_delivery;
 pub mod pop_notices;
+pub mod read;
 pub mod segment_cache;

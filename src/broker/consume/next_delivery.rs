@@ -1,18 +1,18 @@
 //! Computes the time at which a pop may find messages, without claiming messages.
 
-use crate::broker::consume::delivery_hints::{MAX_SKIPPED, WINDOW_FULL, due_at};
-use crate::broker::position::progress::{MAY_ROLL_BACK, ReceivedMessages, start_of};
+use crate::broker::consume::delivery_hints::MAX_SKIPPED;
+use crate::broker::consume::read;
+use crate::broker::position::{Consumer, RECHECK, Redeliveries};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::{InProgress, Visibility};
 use crate::pg::table::Tables;
 use crate::tables::delivery::AtWork;
-use crate::tables::parallel_cursor::{self, is_parallel};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
-use crate::tables::{cursor, delivery, delivery_hint, segment, subscription};
-use queen_core::options::{ConcurrencyLimits, Parallel};
+use crate::tables::{delivery, delivery_hint, segment, subscription};
+use queen_core::options::ConcurrencyLimits;
 use std::collections::HashSet;
 
 /// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
@@ -64,7 +64,7 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
     }
     match Limits::read(tables, queue, &group) {
         Some(limits) if let Some(end) = limits.end(None).or(limits.end(Some(partition.pid))) => Ok(Some(end)),
-        _ => of_existing_group(tables, queue, partition, &group, now, Redeliveries::All),
+        _ => Ok(look(&Consumer { tables, queue, partition, group: &group }, now, Redeliveries::All)?.0),
     }
 }
 
@@ -88,88 +88,17 @@ impl Limits {
     }
 }
 
-/// Which redeliveries [`of_existing_group`] looks for in a partition that a group's consumers process in parallel.
-#[derive(Clone, Copy)]
-enum Redeliveries {
-    All,
-    /// Ignore messages whose redelivery is in the future, because the caller looks them up for all partitions at once.
-    Due,
+/// Returns when a pop may find messages in the partition, and whether an open transaction is in its way.
+fn look(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliveries) -> Result<(NextDelivery, bool)> {
+    let outlook = consumer.outlook(now, redeliveries);
+    let mut next = outlook.again_at;
+    for from in outlook.next.into_iter().chain(outlook.rolled_back) {
+        // Retention may have deleted rolled-back messages, but a pop must still take them off the list.
+        let readable = read::readable_at(consumer, from, now)?.or((outlook.rolled_back == Some(from)).then_some(now));
+        next = next.into_iter().chain(readable).min();
+    }
+    Ok((next, outlook.is_in_use))
 }
-
-fn of_existing_group(
-    tables: &Tables,
-    queue: &Queue,
-    partition: &Partition,
-    group: &Subscription,
-    now: i64,
-    redeliveries: Redeliveries,
-) -> Result<NextDelivery> {
-    if let Some(received) = ReceivedMessages::of_cursor(tables, group.gid, partition.pid) {
-        if parallel_cursor::is_being_moved(group.gid) {
-            return Ok(Some(now + IN_USE_RECHECK));
-        }
-        let rest = after(tables, queue, partition, received.upto, now)?;
-        if rest.is_some_and(|time| time <= now) {
-            return Ok(rest);
-        }
-        let rolled_back = received.unsettled.iter().map(|delivery| match delivery.due_at {
-            MAY_ROLL_BACK => now + RECHECK,
-            _ => now,
-        });
-        let due = delivery::due(tables, group.gid, partition.pid, now, 1);
-        let again = match redeliveries {
-            _ if !due.deliveries.is_empty() => Some(now),
-            _ if due.more => Some(now + IN_USE_RECHECK),
-            Redeliveries::Due => None,
-            Redeliveries::All => delivery::earliest(tables, group.gid, partition.pid),
-        };
-        return Ok(rest.into_iter().chain(rolled_back).chain(again).min());
-    }
-    // If the group is about to switch to parallel pops, an ordered pop still blocks the partition, but a retry pause
-    // does not.
-    let is_switching = is_parallel(queue, partition, group);
-    if is_switching && cursor::is_being_changed(tables, group.gid, partition.pid) {
-        return Ok(Some(now + RECHECK));
-    }
-    let committed = match cursor::newest(tables, group.gid, partition.pid) {
-        Some(cursor) => match cursor.busy_until(now).filter(|_| !is_switching || cursor.lease.is_some()) {
-            Some(time) => return Ok(Some(time)),
-            None => cursor.committed,
-        },
-        None => start_of(tables, group, partition)?,
-    };
-    after(tables, queue, partition, committed, now)
-}
-
-/// Returns the time at which a group can get its next message from a partition, or the current time if that message is
-/// already due. The argument `committed` is the offset up to which the group has read the partition.
-fn after(tables: &Tables, queue: &Queue, partition: &Partition, committed: i64, now: i64) -> Result<NextDelivery> {
-    let from = (committed + 1).max(segment::trimmed(tables, partition.pid) + 1);
-    let mut written_at = None;
-    segment::walk_heads(tables, partition.pid, from, from, |head, _| {
-        written_at = Some(head.created_at);
-        Ok(false)
-    })?;
-    let Some(written_at) = written_at else { return Ok(None) };
-    let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
-    if delay > 0 && written_at + delay > now {
-        return Ok(Some(written_at + delay));
-    }
-    if queue.options.window_buffer > 0 {
-        let waiting = segment::tail(tables, partition.pid, Visibility::CommittedNow).offset - committed;
-        if waiting < i64::from(WINDOW_FULL) {
-            return Ok(Some(due_at(queue, written_at)));
-        }
-    }
-    Ok(Some(now))
-}
-
-/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds. A
-/// waiting consumer has to poll for messages whose pop was rolled back, because only a commit wakes it.
-const RECHECK: i64 = 1_000_000;
-/// Interval at which a waiting consumer checks a busy partition that its group processes in parallel, in microseconds.
-/// A partition is busy while another transaction moves the group's position, or changes messages due for redelivery.
-const IN_USE_RECHECK: i64 = 50_000;
 
 /// Returns the time at which a consumer can get a message, taking into account that other consumers may hold all
 /// messages that seem available. Returns the caller's estimate `next` unchanged if it is `None` or in the future. A
@@ -185,53 +114,50 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
         return Some(end).filter(|&end| end <= upto);
     }
     let mut earliest: Option<i64> = None;
-    let mut leased = 0;
-    // Check each parallel partition only once, although past leases can leave thousands of delivery hints (rows that
-    // point pops to a partition) for it.
-    let mut checked_parallel = HashSet::new();
+    let mut needless = 0;
+    // Check each partition only once, although past leases can leave thousands of hints for it.
+    let mut checked = HashSet::new();
     let checked = delivery_hint::each_due(tables, group.gid, now, |due| {
         let hint = &due.hint;
-        if checked_parallel.contains(&hint.pid) {
-            return Ok(true);
-        }
-        let partition = match queue.options.parallel {
-            Parallel::None => None,
-            _ => partition::by_pid(tables, hint.pid).filter(|one| is_parallel(queue, one, group)),
-        };
-        checked_parallel.extend(partition.as_ref().map(|one| one.pid));
-        let next = match partition {
-            Some(_) if let Some(end) = limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) => Some(end),
-            Some(partition) => of_existing_group(tables, queue, &partition, group, now, Redeliveries::Due)?,
-            // Ignore a delivery hint that another transaction is still inserting, because that transaction's commit
-            // wakes waiting consumers if messages become available.
-            None if matches!(due.in_progress, Some(InProgress::Insert(_))) => None,
-            // A concurrent pop is still finding out which partitions have messages for the group, so check each
-            // partition directly.
-            None if let Some(after) = hint.sweep_after().filter(|_| due.in_progress.is_some()) => {
+        let is_inserted = matches!(due.in_progress, Some(InProgress::Insert(_)));
+        let look = |partition: &Partition, which| look(&Consumer { tables, queue, partition, group }, now, which);
+        let partition = (!checked.contains(&hint.pid)).then(|| partition::by_pid(tables, hint.pid));
+        let next = match (hint.sweep_after(), partition) {
+            (_, None) => None,
+            (_, Some(Some(partition)))
+                if due.in_progress.is_none()
+                    || (Consumer { tables, queue, partition: &partition, group }).may_share() =>
+            {
+                checked.insert(hint.pid);
+                match limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) {
+                    Some(end) => Some(end),
+                    None => {
+                        let (next, is_in_use) = look(&partition, Redeliveries::Due)?;
+                        let is_growing = || has_uncommitted_messages(tables, hint.pid);
+                        let is_idle = next.is_none_or(|time| time > now) && !is_in_use && due.in_progress.is_none();
+                        needless += usize::from(is_idle && !is_growing());
+                        // A pop deletes or postpones such hints, so that later searches need not read them.
+                        if needless > MAX_SKIPPED { Some(now) } else { next }
+                    }
+                }
+            }
+            // The commit of this hint wakes waiting consumers.
+            _ if is_inserted => None,
+            // Another pop is sweeping, and has not committed the hints that it writes.
+            (Some(after), _) if due.in_progress.is_some() => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
-                    if !cursor::is_being_changed(tables, group.gid, partition.pid) {
-                        let found = of_existing_group(tables, queue, &partition, group, now, Redeliveries::All)?;
-                        next = found.map_or(next, |time| time.min(next));
-                    }
+                    next = look(&partition, Redeliveries::All)?.0.map_or(next, |time| time.min(next));
                     if next <= now {
                         break;
                     }
                 }
                 Some(next)
             }
-            // Another transaction has popped from the partition, or is moving the group's cursor, and may roll back.
-            None if due.in_progress.is_some() || cursor::is_being_changed(tables, group.gid, hint.pid) => {
-                Some(now + RECHECK)
-            }
-            // After finding `MAX_SKIPPED` leased partitions, stop searching for messages and tell the client to pop,
-            // because that pop makes later searches skip the remaining leased partitions until their leases end.
-            None if leased == MAX_SKIPPED => Some(now),
-            None => {
-                leased += 1;
-                let cursor = cursor::newest(tables, group.gid, hint.pid);
-                Some(cursor.and_then(|cursor| cursor.keeps_hint(hint.due_at, now)).unwrap_or(now))
-            }
+            (Some(_), _) => Some(now),
+            // The transaction that deletes the hint, or creates the partition, may roll back.
+            (None, _) if due.in_progress.is_some() || partition::is_known(tables, hint.pid) => Some(now + RECHECK),
+            (None, _) => Some(now),
         };
         earliest = earliest.into_iter().chain(next).min();
         Ok::<_, crate::error::Error>(earliest.is_none_or(|earliest| earliest > now))
@@ -247,6 +173,11 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     // concurrent pop is postponing.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
+}
+
+fn has_uncommitted_messages(tables: &Tables, pid: i64) -> bool {
+    let end = |visibility| segment::tail(tables, pid, visibility).offset;
+    end(Visibility::IncludingUncommitted) > end(Visibility::CommittedNow)
 }
 
 fn has_messages(tables: &Tables, partition: &Partition) -> bool {

@@ -1,11 +1,12 @@
 //! Sends a NOTICE if the SQL function `queen.pop` returns no messages for a reason that is easy to overlook.
 
 use crate::broker::consume::choose_partitions::Search;
+use crate::broker::position::Consumer;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
-use crate::tables::{cursor, partition, queue, segment, subscription};
+use crate::tables::{partition, queue, segment, subscription};
 use queen_core::names;
 use std::cell::Cell;
 
@@ -48,9 +49,6 @@ fn waits_for_only_partition(tables: &Tables, group: &str, tenant: u128, queue_na
     let ([only], Some(group)) = (partitions.as_slice(), subscription::find(tables, queue.qid, group)) else {
         return Ok(false);
     };
-    if queue.options.parallel.includes(&only.name) {
-        return Ok(false);
-    }
-    let leased_upto = cursor::leased_upto(tables, group.gid, only.pid, clock::now());
+    let leased_upto = Consumer { tables, queue: &queue, partition: only, group: &group }.blocked_upto(clock::now());
     Ok(leased_upto.is_some_and(|upto| segment::tail(tables, only.pid, Visibility::CommittedNow).offset > upto))
 }

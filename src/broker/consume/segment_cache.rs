@@ -4,7 +4,8 @@
 
 use crate::error::Result;
 use crate::tables::segment::{Head, Stored};
-use queen_core::segment::{Frame, OwnedFrame};
+use queen_core::lease_keys::{Key, LeaseKeys};
+use queen_core::segment::{Frame, OwnedFrame, transaction_hash};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -47,13 +48,34 @@ impl ClaimedSegment {
         }
     }
 
-    /// Returns an upper bound for the total [`size`] of the messages in this segment (table row). `raw` is the
-    /// segment's uncompressed size, as returned by [`ClaimedSegment::check`].
-    pub fn counted_bytes(&self, raw: usize) -> usize {
+    /// Returns what this segment counts towards a pop's limit of bytes. `raw` is the result of [`Self::check`]. For an
+    /// exact limit, the result is an upper bound for the total [`size`] of the messages.
+    pub fn counted_bytes(&self, raw: usize, is_exact: bool) -> usize {
         match &self.content {
+            _ if !is_exact => raw,
             Content::Stored(stored) => raw + stored.frames as usize * ID_BYTES,
             Content::Decoded(frames) => frames.iter().map(|frame| size(&frame.as_frame())).sum(),
         }
+    }
+
+    /// Adds the transaction ids at the offsets `first..=last` to `keys`, and stops at the first offset that repeats one.
+    pub fn first_repeat(&self, pid: i64, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
+        let mut offsets = self.base.max(first)..=self.end.min(last);
+        let mut find = |key_at: &dyn Fn(usize) -> Option<Key>| {
+            offsets.find(|offset| key_at((offset - self.base) as usize).is_some_and(|key| !keys.add(pid, key)))
+        };
+        Ok(match &self.content {
+            Content::Stored(stored) => {
+                let parsed = stored.parse()?;
+                find(&|i| {
+                    parsed.hash(i).filter(|&hash| hash != 0).map(Key::Chosen).or(parsed.id(i).map(Key::MessageId))
+                })
+            }
+            Content::Decoded(frames) => find(&|i| {
+                let OwnedFrame { id, transaction_id, .. } = frames.get(i)?;
+                Some(transaction_id.as_deref().map_or(Key::MessageId(*id), |text| Key::Chosen(transaction_hash(text))))
+            }),
+        })
     }
 
     /// Finds how many messages at the offsets `from..=upto` fit into `limit` bytes. Returns the offset of the last

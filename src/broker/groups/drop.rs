@@ -1,7 +1,7 @@
 //! Drops consumer groups, on request or because they have not popped for a long time.
 
 use crate::broker::consume::delivery_hints;
-use crate::broker::position::progress::ReceivedMessages;
+use crate::broker::position;
 use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
@@ -50,64 +50,19 @@ pub fn drop_group(
 /// Deletes the cursors, leases and other delivery state of `groups`, which have the same name but belong to different
 /// queues. The caller has called [`subscription::lock_group`] for each group.
 fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Remains) -> i64 {
-    // To avoid deadlocks with acknowledgments, lock the rows of the table `cursor` before those of `parallel_cursor`.
-    let removed = remove_cursors(tables, groups) + remove_parallel_cursors(tables, groups);
+    let removed = position::remove_all(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
         // Wake the dropped group's waiting consumers, so that they pop again and thereby recreate the group.
         transaction::wake_consumers(group.qid);
         if remains == Remains::Nothing {
             subscription::remove(tables, group);
-        } else if group.registered {
-            delivery_hints::sweep_for_restarted_group(tables, group.gid);
+        } else {
+            delivery_hints::sweep(tables, group);
         }
         transaction::require_durable();
     }
     removed
-}
-
-/// Deletes the cursors of these consumer groups, and returns their number. Locks a group's cursor before deleting it,
-/// because another transaction may be updating it. Repeats until the groups have no cursor left, because concurrent
-/// pops may create new ones.
-fn remove_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
-    let mut removed = 0;
-    loop {
-        let mut cursors: Vec<(i64, i64)> = Vec::new();
-        for group in groups {
-            cursors.extend(cursor::of_group(tables, group.gid).into_iter().map(|pid| (pid, group.gid)));
-        }
-        if cursors.is_empty() {
-            return removed;
-        }
-        cursors.sort_unstable();
-        for (pid, gid) in cursors {
-            match cursor::lock_newest(tables, gid, pid, IfLocked::Wait) {
-                LockedCursor::Held(cursor) => {
-                    cursor::remove(tables, &cursor);
-                    removed += 1;
-                }
-                LockedCursor::Missing => cursor::cancel_creation(gid, pid),
-                LockedCursor::Busy => {}
-            }
-        }
-    }
-}
-
-/// Deletes the progress and leases of `groups` in partitions that are consumed in parallel, and returns the number of
-/// deleted cursors. To avoid deadlocks, locks the groups' cursors in order of group name and numeric partition id.
-pub fn remove_parallel_cursors(tables: &Tables, groups: &[Subscription]) -> i64 {
-    let mut cursors = Vec::new();
-    for group in groups {
-        cursors
-            .extend(parallel_cursor::of_group(tables, group.gid).into_iter().map(|pid| (&group.name, pid, group.gid)));
-    }
-    cursors.sort_unstable();
-    for &(_, pid, gid) in &cursors {
-        parallel_cursor::lock_alone(tables, gid, pid);
-        delivery::remove_all(tables, gid, pid);
-        parallel_cursor::remove(tables, gid, pid);
-    }
-    cursors.len() as i64
 }
 
 /// Drops the groups of a queue that have waiting messages, but have not popped for `groupIdleSeconds`. Skips groups
@@ -168,7 +123,7 @@ fn is_behind(tables: &Tables, cursor: &Cursor) -> bool {
 /// partition name need an "idle since" timestamp, because for other groups the table `ready` shows how long messages
 /// have waited.
 fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
-    match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
+    match cursor::lock_unless(tables, group.gid, pid, IfLocked::Skip, |_| false) {
         LockedCursor::Held(mut cursor) if cursor.hinted_at().is_none() => {
             cursor.not_before = Some(clock::now());
             cursor::replace(tables, &cursor);
@@ -176,8 +131,7 @@ fn note_waiting_messages(tables: &Tables, group: &Subscription, pid: i64) {
             // transaction locks the group's cursor.
             transaction::wake_consumers(group.qid);
         }
-        LockedCursor::Held(_) | LockedCursor::Busy => {}
-        LockedCursor::Missing => cursor::cancel_creation(group.gid, pid),
+        _ => {}
     }
 }
 
@@ -187,8 +141,9 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
         // A group that consumes a partition in parallel and always pops by partition name is never dropped as idle,
         // because no row records when it last popped from that partition.
         !group.registered
-            || ReceivedMessages::read(tables, group.gid, pid).is_some_and(|received| {
-                received.unsettled.iter().any(|delivery| delivery.due_at > since)
+            || parallel_cursor::committed(tables, group.gid, pid).is_some_and(|received| {
+                received.may_get_back()
+                    || delivery::first_due_after(tables, group.gid, pid, since).is_some()
                     || segment::at_or_before(tables, pid, received.upto).is_some_and(|head| head.created_at > since)
             })
     };
@@ -196,12 +151,9 @@ fn has_popped(tables: &Tables, group: &Subscription, since: i64) -> bool {
         return true;
     }
     cursor::of_group(tables, group.gid).into_iter().any(|pid| {
-        match cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip) {
+        match cursor::lock_unless(tables, group.gid, pid, IfLocked::Skip, |_| false) {
             LockedCursor::Busy => true,
-            LockedCursor::Missing => {
-                cursor::cancel_creation(group.gid, pid);
-                false
-            }
+            LockedCursor::Missing(_) => false,
             LockedCursor::Held(cursor) => match cursor.hinted_at() {
                 Some(time) => time > since,
                 // The group's cursor has no "idle since" timestamp, so a pop or acknowledgment may have just cleared

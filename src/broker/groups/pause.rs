@@ -41,9 +41,8 @@ pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Optio
 pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
     let changed = subscription::resume(tables, group.gid);
     if changed {
-        if group.registered {
-            delivery_hints::sweep_for_resumed_group(tables, group.gid);
-        }
+        // A concurrent push may have missed the group while its row was being replaced.
+        delivery_hints::sweep(tables, group);
         transaction::require_durable();
         transaction::wake_consumers(queue.qid);
         dlq_event::note("group_resumed", None, Some(&queue.name), &json!({"consumerGroup": group.name}));

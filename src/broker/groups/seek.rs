@@ -3,19 +3,16 @@
 use crate::broker::consume::delivery_hints;
 use crate::broker::groups::subscribe;
 use crate::broker::inspect::depth::each_partition;
-use crate::broker::position::progress::start_of;
-use crate::broker::position::progress::{ReceivedMessages, StoredRange};
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::StoredRange;
 use crate::error::Result;
-use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::timestamp::iso;
 use crate::pg::{clock, transaction};
-use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
-use crate::tables::{delivery, dlq_event, parallel_cursor, segment};
-use queen_core::ack::DeliveryCounts;
+use crate::tables::{dlq_event, segment};
 
 /// Number of partitions that one query reads.
 const PAGE: usize = 256;
@@ -41,7 +38,9 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     let new = NewSubscription { registered: only.is_none(), start, conflation: false };
     let group = subscribe::for_seek(tables, queue, group_name, new);
     let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
-    move_cursors(tables, &group, &pids, target);
+    delivery_hints::move_group(tables, &group, &pids, |pid| {
+        committed_after(tables, pid, target, &StoredRange::read(tables, pid))
+    });
     let moved = pids.len() as i64;
     let to = match target {
         Target::End => "end".to_owned(),
@@ -67,8 +66,8 @@ fn committed_partitions(tables: &Tables, queue: &Queue, group: &Subscription) ->
         for (partition, uncommitted) in &page {
             if !uncommitted {
                 pids.push(partition.pid);
-            } else if group.registered {
-                delivery_hints::add_for_new_partition(tables, group.gid, partition.pid);
+            } else {
+                delivery_hints::add(tables, group, partition.pid, clock::now());
             }
         }
     }
@@ -98,7 +97,11 @@ pub fn preview(
     let mut add = |partition: &Partition, stored: &StoredRange| {
         let upto = committed_after(tables, partition.pid, target, stored);
         let unsettled = match &group {
-            Some(group) => unsettled(tables, group, partition, stored)?,
+            Some(group) => {
+                let progress = Consumer { tables, queue, partition, group }.progress(clock::now());
+                let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
+                received.chain([(progress.upto + 1, stored.last)]).collect()
+            }
             None => vec![(stored.first, stored.last)],
         };
         let count = |from: i64, to: i64| {
@@ -117,82 +120,12 @@ pub fn preview(
     Ok(effect)
 }
 
-/// Returns the first and the last offset of each range of messages that the group still has to process.
-fn unsettled(
-    tables: &Tables,
-    group: &Subscription,
-    partition: &Partition,
-    stored: &StoredRange,
-) -> Result<Vec<(i64, i64)>> {
-    if let Some(received) = ReceivedMessages::read(tables, group.gid, partition.pid) {
-        let mut ranges = vec![(received.upto + 1, stored.last)];
-        ranges.extend(received.unsettled.iter().map(|delivery| (delivery.first, delivery.last)));
-        return Ok(ranges);
-    }
-    let committed = match cursor::newest(tables, group.gid, partition.pid) {
-        Some(cursor) => cursor.committed,
-        None => start_of(tables, group, partition)?,
-    };
-    Ok(vec![(committed + 1, stored.last)])
-}
-
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
 fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
     let (trimmed, end) = (stored.first - 1, stored.last);
     match target {
         Target::End => end,
         Target::Time(time) => segment::first_since(tables, pid, time).map_or(end, |base| base - 1).max(trimmed),
-    }
-}
-
-fn move_cursors(tables: &Tables, group: &Subscription, pids: &[i64], target: Target) {
-    let mut parallel = Vec::new();
-    for &pid in pids {
-        // Lock the group's cursor first, because a concurrent pop may be switching the partition from ordered to
-        // parallel consumption.
-        let locked = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait);
-        if parallel_cursor::newest(tables, group.gid, pid).is_some() {
-            if let LockedCursor::Missing = locked {
-                cursor::cancel_creation(group.gid, pid);
-            }
-            parallel.push(pid);
-        } else if let LockedCursor::Held(cursor) = locked {
-            move_ordered(tables, group, &cursor, target);
-        } else {
-            move_ordered(tables, group, &Cursor::initial(group.gid, pid, -1), target);
-        }
-    }
-    for pid in parallel {
-        move_parallel(tables, group, pid, target);
-    }
-}
-
-fn move_parallel(tables: &Tables, group: &Subscription, pid: i64, target: Target) {
-    parallel_cursor::lock_alone(tables, group.gid, pid);
-    if parallel_cursor::newest(tables, group.gid, pid).is_none() {
-        // The group's first parallel pop was rolled back, perhaps together with the option that allowed it.
-        return move_cursors(tables, group, &[pid], target);
-    }
-    delivery::remove_all(tables, group.gid, pid);
-    let stored = StoredRange::read(tables, pid);
-    let committed = committed_after(tables, pid, target, &stored);
-    parallel_cursor::replace_all(tables, group.gid, pid, committed);
-    if group.registered && stored.last > committed {
-        delivery_hints::add_for_returned(tables, group.gid, pid, clock::now());
-    }
-}
-
-fn move_ordered(tables: &Tables, group: &Subscription, before: &Cursor, target: Target) {
-    let mut after = before.clone();
-    after.committed = committed_after(tables, before.pid, target, &StoredRange::read(tables, before.pid));
-    after.lease = None;
-    after.retries = 0;
-    after.failing_since = None;
-    after.not_before = None;
-    after.deliveries = DeliveryCounts::default();
-    cursor::replace(tables, &after);
-    if group.registered {
-        delivery_hints::move_to_cursor(tables, before.hinted_at(), &after);
     }
 }
 
@@ -217,9 +150,7 @@ fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) ->
     if !subscription::set_start(tables, group.gid, start_at) {
         return false;
     }
-    if group.registered {
-        delivery_hints::sweep_for_new_start(tables, group.gid);
-    }
+    delivery_hints::sweep(tables, &group);
     let detail = serde_json::json!({"consumerGroup": group_name, "startAt": time_text(start_at)});
     dlq_event::note("subscription_changed", None, Some(&queue.name), &detail);
     transaction::require_durable();

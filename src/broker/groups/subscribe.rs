@@ -1,17 +1,16 @@
 //! The only module that creates consumer groups.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::position;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::index_scan::Visibility;
-use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::worker::Worker;
 use crate::pg::{clock, database, transaction};
-use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
+use crate::tables::segment;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
-use crate::tables::{parallel_cursor, segment};
 use queen_core::names;
 
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
@@ -49,9 +48,9 @@ pub fn for_pop(
         Some(group) if fits(&group) => group,
         Some(mut group) => {
             // A group that has popped messages in parallel cannot begin to skip older ones.
-            let conflation = new.conflation && parallel_cursor::of_group(tables, group.gid).is_empty();
+            let conflation = new.conflation && !position::parallel::has_begun(tables, group.gid);
             subscription::register(tables, &mut group, conflation);
-            delivery_hints::sweep_for_new_group(tables, group.gid);
+            delivery_hints::sweep(tables, &group);
             transaction::wake_consumers(queue.qid);
             group
         }
@@ -126,9 +125,7 @@ fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> S
 /// Creates a group for which stored messages may be waiting.
 fn create_with_sweep(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
     let group = create(tables, queue, name, new);
-    if group.registered {
-        delivery_hints::sweep_for_new_group(tables, group.gid);
-    }
+    delivery_hints::sweep(tables, &group);
     group
 }
 
@@ -171,18 +168,7 @@ fn create_at_end(
     }
     let group = create(tables, queue, name, new);
     for (pid, end) in ahead {
-        begin_after(tables, &group, pid, end);
+        delivery_hints::move_group(tables, &group, &[pid], |_| end);
     }
     group
-}
-
-/// Makes a new group start after the offset `end` in a partition.
-fn begin_after(tables: &Tables, group: &Subscription, pid: i64, end: i64) {
-    if matches!(cursor::lock_newest(tables, group.gid, pid, IfLocked::Skip), LockedCursor::Missing) {
-        let cursor = Cursor::initial(group.gid, pid, end);
-        cursor::replace(tables, &cursor);
-        if group.registered {
-            delivery_hints::add_for_rest(tables, &cursor);
-        }
-    }
 }

@@ -108,7 +108,7 @@ pub fn newest_first(
         let reader = &mut readers[n];
         let progress = match &mut reader.progress {
             Some(progress) => progress,
-            none => none.insert(PartitionProgress::read(tables, &reader.groups, &reader.partition)?),
+            none => none.insert(PartitionProgress::read(tables, &reader.queue, &reader.groups, &reader.partition)),
         };
         let mut offsets: Vec<i64> = (reader.segment.base..=reader.segment.end).rev().collect();
         match filter.status {
@@ -269,7 +269,7 @@ pub fn one<T>(
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(None) };
     let Some(found) = find_message::find(tables, partition.pid, transaction_id)?.pop() else { return Ok(None) };
     let Some(segment) = segment::holding(tables, partition.pid, found.offset) else { return Ok(None) };
-    let progress = PartitionProgress::read(tables, &subscription::of_queue(tables, queue.qid), &partition)?;
+    let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
     let source = Source { queue: &queue, partition: &partition, progress: &progress };
     let frame = segment.frame(found.offset)?;
     Ok(Some(source.visit(&segment, found.offset, &frame.as_frame(), visit)))
@@ -286,7 +286,7 @@ pub fn in_order(
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(()) };
-    let progress = PartitionProgress::read(tables, &subscription::of_queue(tables, queue.qid), &partition)?;
+    let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
     let source = Source { queue: &queue, partition: &partition, progress: &progress };
     let from = from_offset.max(segment::trimmed(tables, partition.pid) + 1);
     let mut left = max_rows;
@@ -316,7 +316,7 @@ pub fn at(
     addresses.sort_unstable();
     for in_partition in addresses.chunk_by(|one, next| one.0 == next.0) {
         let Some((partition, queue)) = partition_of(tables, tenant, in_partition[0].0)? else { continue };
-        let progress = PartitionProgress::read(tables, &subscription::of_queue(tables, queue.qid), &partition)?;
+        let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
         let source = Source { queue: &queue, partition: &partition, progress: &progress };
         let mut rest = in_partition;
         while let Some(&(_, first)) = rest.first() {

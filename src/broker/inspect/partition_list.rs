@@ -1,6 +1,7 @@
 //! Lists partitions of a queue with the progress of a consumer group.
 
 use crate::broker::inspect::depth::each_partition;
+use crate::broker::position;
 use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::error::Result;
 use crate::pg::clock;
@@ -8,7 +9,6 @@ use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, Subscription};
-use crate::tables::{cursor, parallel_cursor};
 use std::collections::BinaryHeap;
 
 const PAGE: usize = 256;
@@ -133,13 +133,7 @@ impl<'t> PartitionList<'t> {
         if !self.is_of_group || group.registered {
             return None;
         }
-        let mut pids = cursor::few_of_group(self.tables, group.gid, MAX_CURSORS)?;
-        pids.extend(parallel_cursor::of_group(self.tables, group.gid));
-        pids.sort_unstable();
-        pids.dedup();
-        if pids.len() > MAX_CURSORS {
-            return None;
-        }
+        let pids = position::partitions_of(self.tables, group.gid, MAX_CURSORS)?;
         let mut partitions: Vec<Partition> =
             pids.into_iter().filter_map(|pid| partition::by_pid(self.tables, pid)).collect();
         partitions.retain(|partition| partition.name.as_str() > after);

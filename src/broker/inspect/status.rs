@@ -1,13 +1,12 @@
 //! Computes the status of stored messages, such as `pending`, from the progress of all consumer groups.
 
-use crate::broker::position::progress::{ReceivedMessages, start_of};
-use crate::error::Result;
+use crate::broker::position::Consumer;
 use crate::pg::clock;
 use crate::pg::table::Tables;
-use crate::tables::delivery::Delivery;
+use crate::tables::dead_letter;
 use crate::tables::partition::Partition;
+use crate::tables::queue::Queue;
 use crate::tables::subscription::{QUEUE_MODE, Subscription};
-use crate::tables::{cursor, dead_letter};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum MessageStatus {
@@ -48,45 +47,30 @@ pub struct PartitionProgress<'t> {
 
 impl<'t> PartitionProgress<'t> {
     /// Reads the progress of all groups of the queue in one partition.
-    pub fn read(tables: &'t Tables, groups: &[Subscription], partition: &Partition) -> Result<Self> {
+    pub fn read(tables: &'t Tables, queue: &Queue, groups: &[Subscription], partition: &Partition) -> Self {
         let now = clock::now();
         let mut leased = Vec::new();
         let mut unsettled = Vec::new();
         let mut completed: Option<i64> = None;
         let has_named_groups = groups.iter().any(|group| group.name != QUEUE_MODE);
         for group in groups {
-            let is_counted = !has_named_groups || group.name != QUEUE_MODE;
-            let received = ReceivedMessages::read(tables, group.gid, partition.pid);
-            let committed = match cursor::newest(tables, group.gid, partition.pid) {
-                _ if received.is_some() => {
-                    let ReceivedMessages { upto, unsettled: deliveries } = received.unwrap_or_default();
-                    let is_leased = |delivery: &&Delivery| delivery.is_leased(now);
-                    leased.extend(deliveries.iter().filter(is_leased).map(|one| (one.first - 1, one.last)));
-                    if is_counted {
-                        unsettled.extend(deliveries.iter().map(|one| (one.first, one.last)));
-                    }
-                    upto
-                }
-                Some(cursor) => {
-                    if let Some(lease) = cursor.live_lease(now) {
-                        leased.push((cursor.committed, lease.batch_end));
-                    }
-                    cursor.committed
-                }
-                None => start_of(tables, group, partition)?,
-            };
-            if is_counted {
-                completed = Some(completed.map_or(committed, |least| least.min(committed)));
+            let progress = Consumer { tables, queue, partition, group }.progress(now);
+            leased.extend(
+                progress.unsettled.iter().filter(|one| one.is_leased(now)).map(|one| (one.first - 1, one.last)),
+            );
+            if !has_named_groups || group.name != QUEUE_MODE {
+                unsettled.extend(progress.unsettled.iter().map(|one| (one.first, one.last)));
+                completed = Some(completed.map_or(progress.upto, |least| least.min(progress.upto)));
             }
         }
-        Ok(PartitionProgress {
+        PartitionProgress {
             tables,
             partition_id: partition.id,
             has_dead_letters: dead_letter::any_of_partition(tables, partition.id),
             completed: completed.unwrap_or(-1),
             leased,
             unsettled,
-        })
+        }
     }
 
     pub fn status(&self, offset: i64, transaction_id: &str) -> MessageStatus {

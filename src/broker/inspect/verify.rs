@@ -1,15 +1,15 @@
 //! Checks the stored data for damage. Other transactions can change the data during a check, so each suspected problem
 //! is checked again before it is reported.
 
-use crate::broker::position::progress::ReceivedMessages;
+use crate::broker::position::Consumer;
 use crate::broker::produce::encryption::Opener;
 use crate::error::Result;
 use crate::pg::index_scan::Visibility;
-use crate::pg::spi;
 use crate::pg::table::Tables;
+use crate::pg::{clock, spi};
 use crate::tables::hold::{self, Hold};
 use crate::tables::segment::{self, Stored};
-use crate::tables::{cursor, partition, queue, subscription};
+use crate::tables::{partition, queue, subscription};
 
 pub struct Problem {
     pub partition_id: Option<u128>,
@@ -31,7 +31,7 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
             let mut report = |base, text| report(Problem { partition_id: Some(partition.id), base, text });
             check_segments(tables, partition.pid, &opener, &mut report)?;
             for group in &groups {
-                check_cursor(tables, group.gid, partition.pid, &mut report);
+                check_position(&Consumer { tables, queue: &queue, partition: &partition, group }, &mut report);
             }
         }
     }
@@ -114,41 +114,26 @@ fn check_segment(segment: &Stored, opener: &Opener, report: &mut dyn FnMut(Optio
     }
 }
 
-/// Checks that the cursor and the lease of a consumer group do not point beyond the last message of the partition.
-fn check_cursor(tables: &Tables, gid: i64, pid: i64, report: &mut dyn FnMut(Option<i64>, String)) {
-    if let Some(received) = ReceivedMessages::read(tables, gid, pid) {
-        let end = segment::tail(tables, pid, Visibility::LatestSnapshot).offset;
-        if received.upto > end {
-            let text =
-                format!("a group has received messages up to offset {}, past the last offset {end}", received.upto);
-            report(None, text);
-        }
-        let mut ranges: Vec<(i64, i64)> = received.unsettled.iter().map(|one| (one.first, one.last)).collect();
-        ranges.sort_unstable();
-        if ranges.iter().any(|&(_, last)| last > received.upto) || !ranges.is_sorted_by(|one, next| one.1 < next.0) {
-            report(None, "rows in queen.delivery overlap, or name messages that the group has not received".to_owned());
-        }
-        return;
-    }
-    let Some(cursor) = cursor::newest(tables, gid, pid) else { return };
-    let delivered = cursor.lease.as_ref().map_or(cursor.committed, |lease| lease.batch_end.max(cursor.committed));
-    // Read the partition's last offset after reading the consumer group's cursor, because other transactions may append
-    // messages and move the cursor in the meantime.
-    let mut end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
-    if delivered > end {
-        // Read the partition's last offset again, because a read can miss the newest messages if other transactions
-        // append and delete messages at the same time.
-        end = segment::tail(tables, pid, Visibility::CommittedNow).offset;
-    }
-    if cursor.committed > end {
+/// Checks that a group's position and leases do not point beyond the last message of the partition.
+fn check_position(consumer: &Consumer<'_>, report: &mut dyn FnMut(Option<i64>, String)) {
+    let progress = consumer.progress(clock::now());
+    // Read the end after the position, which other transactions may move. Read it twice, because one read can miss the
+    // newest messages while others append and delete.
+    let read_end = || segment::tail(consumer.tables, consumer.partition.pid, Visibility::LatestSnapshot).offset;
+    let end = Some(read_end()).filter(|&end| progress.upto <= end).unwrap_or_else(read_end);
+    let mut ranges: Vec<(i64, i64)> = progress.unsettled.iter().map(|one| (one.first, one.last)).collect();
+    ranges.sort_unstable();
+    if ranges.last().is_some_and(|&(_, last)| last > end) {
+        report(None, "a lease reaches outside of the stored messages".to_owned());
+    } else if progress.upto > end {
         let text = format!(
             "the cursor of a group is at offset {}, past the end {end}, so the group would miss the next messages; move it \
              back with queen.seek",
-            cursor.committed
+            progress.upto
         );
         report(None, text);
     }
-    if cursor.lease.is_some_and(|lease| lease.batch_end > end || lease.batch_end < cursor.committed) {
-        report(None, "a lease reaches outside of the stored messages".to_owned());
+    if ranges.iter().any(|&(_, last)| last > progress.upto) || !ranges.is_sorted_by(|one, next| one.1 < next.0) {
+        report(None, "rows in queen.delivery overlap, or name messages that the group has not received".to_owned());
     }
 }

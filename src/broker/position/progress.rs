@@ -1,27 +1,114 @@
-//! Computes the progress of consumer groups in a partition. A message is **settled** for a group when the group is done
-//! with it: a consumer has processed it, or it has become a dead letter of the group.
+//! What a group has done in a partition, in one shape for both engines. A message is **settled** for a group when a
+//! consumer has processed it, or it has become a dead letter.
+//!
+//! Everything here describes committed state and this transaction's own work, so callers may delete or decide for good.
 
+use super::{Consumer, Position, ordered, parallel};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
-use crate::tables::subscription::{BEGINNING, QUEUE_MODE, Subscription};
+use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::{cursor, parallel_cursor, segment};
 use queen_core::ack::Lease;
 
-/// Returns the offset after which a group starts when it reads the partition for the first time.
-pub fn start_of(tables: &Tables, group: &Subscription, partition: &Partition) -> Result<i64> {
-    let log_start = segment::trimmed(tables, partition.pid) + 1;
-    if group.start_at == BEGINNING || partition.created_at > group.start_at {
-        return Ok(log_start - 1);
+pub struct Progress {
+    /// The last offset that the group has received or skipped.
+    pub upto: i64,
+    /// The ranges up to there that it has not settled.
+    pub unsettled: Vec<Delivery>,
+    /// False if the group pops only by partition name, and has never named this one.
+    pub is_read: bool,
+}
+
+impl Progress {
+    /// Returns the offset up to which the group has settled all messages.
+    pub fn settled(&self) -> i64 {
+        self.unsettled.iter().map(|delivery| delivery.first - 1).fold(self.upto, i64::min)
     }
-    let first = segment::first_since(tables, partition.pid, group.start_at)
-        .unwrap_or_else(|| segment::tail(tables, partition.pid, Visibility::CommittedNow).offset + 1);
-    Ok(first.max(log_start) - 1)
+}
+
+/// What a group has done with one message.
+pub enum State {
+    Unreceived,
+    Unsettled(Delivery),
+    Settled,
+}
+
+impl Consumer<'_> {
+    pub fn progress(&self, now: i64) -> Progress {
+        let (gid, pid) = self.ids();
+        self.progress_with(now, || delivery::of_partition(self.tables, gid, pid))
+    }
+
+    /// Unlike [`Self::progress`], this does not read all deliveries.
+    pub fn state_of(&self, offset: i64) -> State {
+        let (gid, pid) = self.ids();
+        let stored = || delivery::holding(self.tables, gid, pid, offset).into_iter().collect();
+        let Progress { upto, unsettled, .. } = self.progress_with(clock::now(), stored);
+        match unsettled.into_iter().find(|one| one.contains(offset)) {
+            Some(delivery) => State::Unsettled(delivery),
+            None if offset > upto => State::Unreceived,
+            None => State::Settled,
+        }
+    }
+
+    fn progress_with(&self, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
+        let (gid, pid) = self.ids();
+        loop {
+            let (upto, unsettled) = match self.position() {
+                Position::Unread => {
+                    return Progress { upto: self.start(), unsettled: Vec::new(), is_read: self.group.registered };
+                }
+                Position::Ordered(cursor) => {
+                    let unsettled = ordered::unsettled(&cursor, now);
+                    (unsettled.last().map_or(cursor.committed, |last| last.last), unsettled)
+                }
+                Position::Parallel(received) => {
+                    let (upto, mut open) = parallel::uncommitted(self, received, now);
+                    let mut unsettled = stored();
+                    // A seek back or a drop may have deleted the deliveries since the position was read.
+                    if parallel_cursor::committed(self.tables, gid, pid).is_none_or(|again| again.upto < upto) {
+                        continue;
+                    }
+                    // Count each message once, even if its pop has committed between the two reads.
+                    unsettled.retain(|one| {
+                        one.first <= upto
+                            && !open.iter().any(|range| range.contains(one.first) && range.contains(one.last))
+                    });
+                    unsettled.append(&mut open);
+                    (upto, unsettled)
+                }
+            };
+            return Progress { upto, unsettled, is_read: true };
+        }
+    }
+}
+
+/// The groups that read a partition, or will if open transactions commit.
+pub struct Readers<'a> {
+    pub all: Vec<Consumer<'a>>,
+    /// Whether one of them reads it whatever open transactions do. Only then can a message count as settled by all.
+    pub is_certain: bool,
+}
+
+impl<'a> Readers<'a> {
+    /// `groups` are those of [`subscription::of_queue`], which includes uncommitted changes.
+    pub fn of(tables: &'a Tables, queue: &'a Queue, partition: &'a Partition, groups: &'a [Subscription]) -> Self {
+        let pid = partition.pid;
+        let has_cursor =
+            |gid| cursor::is_known(tables, gid, pid) || parallel_cursor::newest(tables, gid, pid).is_some();
+        let readers = groups.iter().filter(|group| group.registered || has_cursor(group.gid));
+        let all: Vec<_> = readers.map(|group| Consumer { tables, queue, partition, group }).collect();
+        let is_certain = all.iter().any(|reader| {
+            subscription::by_gid(tables, reader.group.gid)
+                .is_some_and(|committed| committed.registered || !matches!(reader.position(), Position::Unread))
+        });
+        Self { all, is_certain }
+    }
 }
 
 /// The offsets of a partition's stored messages. Times are microseconds since 2000-01-01 UTC.
@@ -79,8 +166,7 @@ pub struct GroupProgress {
 }
 
 impl GroupProgress {
-    /// Reads the progress of a group in a partition. Returns `None` if the group pops only by partition name, and has
-    /// never popped from this partition.
+    /// Counts the stored messages by state. Returns `None` unless the group [reads](Progress::is_read) the partition.
     pub fn read(
         tables: &Tables,
         queue: &Queue,
@@ -89,100 +175,32 @@ impl GroupProgress {
         stored: &StoredRange,
         now: i64,
     ) -> Result<Option<GroupProgress>> {
-        if is_parallel(queue, partition, group)
-            && let Some(received) = ReceivedMessages::read(tables, group.gid, partition.pid)
-        {
-            return Ok(Some(Self::of_parallel(&received, stored, now)));
-        }
-        let (committed, lease) = match cursor::newest(tables, group.gid, partition.pid) {
-            Some(cursor) => (cursor.committed, cursor.live_lease(now).cloned()),
-            None if group.registered => (start_of(tables, group, partition)?, None),
-            None => return Ok(None),
-        };
-        let settled = committed.max(stored.first - 1);
-        let delivered = lease.as_ref().map_or(settled, |lease| settled.max(lease.batch_end));
-        Ok(Some(GroupProgress {
-            settled,
-            first_pending: delivered + 1,
-            pending: stored.last - delivered,
-            processing: delivered - settled,
-            leases: lease.iter().map(|lease| lease.id).collect(),
-            lease,
-        }))
-    }
-
-    fn of_parallel(received: &ReceivedMessages, stored: &StoredRange, now: i64) -> GroupProgress {
-        let upto = received.upto.max(stored.first - 1);
-        let mut progress = GroupProgress {
-            settled: upto,
-            first_pending: upto + 1,
-            pending: stored.last - upto,
-            processing: 0,
-            lease: None,
-            leases: Vec::new(),
-        };
-        for delivery in &received.unsettled {
-            // Do not count messages that retention has deleted.
+        let received = Consumer { tables, queue, partition, group }.progress(now);
+        let mut progress = GroupProgress::after(received.upto.max(stored.first - 1), stored);
+        for delivery in received.unsettled.iter().filter(|delivery| delivery.last >= stored.first) {
             let first = delivery.first.max(stored.first);
-            let messages = (delivery.last - first + 1).max(0);
-            progress.settled = progress.settled.min(delivery.first - 1).max(stored.first - 1);
+            let messages = delivery.last - first + 1;
+            progress.settled = progress.settled.min(first - 1);
             match delivery.lease.filter(|_| delivery.is_leased(now)) {
-                Some(id) => {
-                    progress.processing += messages;
-                    progress.leases.push(id);
-                    if progress.lease.as_ref().is_none_or(|lease| lease.expires_at > delivery.due_at) {
-                        let (batch_end, expires_at) = (delivery.last, delivery.due_at);
-                        progress.lease = Some(Lease { id, batch_end, expires_at });
-                    }
-                }
+                Some(_) => progress.processing += messages,
                 None => {
                     progress.pending += messages;
-                    if messages > 0 {
-                        progress.first_pending = progress.first_pending.min(first);
-                    }
+                    progress.first_pending = progress.first_pending.min(first);
                 }
             }
         }
-        progress
-    }
-}
-
-/// The value of [`Delivery::due_at`] for messages of an uncommitted pop, which become available if that pop rolls back.
-pub const MAY_ROLL_BACK: i64 = i64::MAX;
-
-#[derive(Default)]
-pub struct ReceivedMessages {
-    /// Offset of the last message that the group has received.
-    pub upto: i64,
-    /// The messages that the group has popped but is not done with, including those of uncommitted pops.
-    pub unsettled: Vec<Delivery>,
-}
-
-impl ReceivedMessages {
-    /// Reads which messages of a partition a group has received. Returns `None` unless the group's consumers have begun
-    /// to process the partition in parallel.
-    pub fn read(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
-        let mut received = Self::of_cursor(tables, gid, pid)?;
-        received.unsettled.splice(..0, delivery::of_partition(tables, gid, pid));
-        Some(received)
+        let leased = received.unsettled.iter().filter(|delivery| delivery.is_leased(now));
+        progress.leases = leased.clone().filter_map(|delivery| delivery.lease).collect();
+        let lease = |one: &Delivery| Some(Lease { id: one.lease?, batch_end: one.last, expires_at: one.due_at });
+        progress.lease = leased.min_by_key(|delivery| delivery.due_at).and_then(lease);
+        progress.leases.dedup();
+        Ok(received.is_read.then_some(progress))
     }
 
-    /// Works like [`Self::read`], but skips the table `delivery`, which can list millions of popped messages. The
-    /// returned [`Self::unsettled`] lists only messages whose pop is uncommitted or was rolled back.
-    pub fn of_cursor(tables: &Tables, gid: i64, pid: i64) -> Option<ReceivedMessages> {
-        let received = parallel_cursor::newest(tables, gid, pid)?.received;
-        let (next, _) = received.next(|row| parallel_cursor::other_writer(tables, gid, pid, row));
-        let unsettled = next.taken.iter().map(|taken| {
-            // Messages whose pop was rolled back can be delivered again at once.
-            let due_at = if taken.row == next.row { clock::now() } else { MAY_ROLL_BACK };
-            Delivery::new(gid, pid, due_at, taken.first, taken.last)
-        });
-        Some(ReceivedMessages { upto: received.upto, unsettled: unsettled.collect() })
-    }
-
-    /// Returns the offset up to which the group is done with all messages.
-    pub fn settled(&self) -> i64 {
-        self.unsettled.iter().map(|delivery| delivery.first - 1).fold(self.upto, i64::min)
+    /// Returns the progress of a group that has settled all messages up to `settled`, and received no others.
+    fn after(settled: i64, stored: &StoredRange) -> GroupProgress {
+        let pending = stored.last - settled;
+        GroupProgress { settled, first_pending: settled + 1, pending, processing: 0, lease: None, leases: Vec::new() }
     }
 }
 
@@ -204,16 +222,6 @@ impl SlowestGroup {
 
     /// Returns the progress of the slowest group. If no group reads the partition, treats all messages as pending.
     pub fn progress(self, stored: &StoredRange) -> GroupProgress {
-        self.0.map_or_else(
-            || GroupProgress {
-                settled: stored.first - 1,
-                first_pending: stored.first,
-                pending: stored.last - stored.first + 1,
-                processing: 0,
-                lease: None,
-                leases: Vec::new(),
-            },
-            |(_, progress)| progress,
-        )
+        self.0.map_or_else(|| GroupProgress::after(stored.first - 1, stored), |(_, progress)| progress)
     }
 }

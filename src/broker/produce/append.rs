@@ -3,8 +3,9 @@
 
 use crate::broker::consume::delivery_hints::{self, Appended};
 use crate::broker::inspect::find_message;
+use crate::broker::position::Consumer;
 use crate::broker::produce::encryption;
-use crate::broker::produce::message::{Push, Pushed, TransactionPhase, new_message_ids};
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids};
 use crate::broker::produce::unique::{self, Caller};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::append_offers::{self, Offer};
@@ -73,6 +74,14 @@ pub fn append(tables: &Tables, pushes: &[Push<'_>], phase: TransactionPhase) -> 
     {
         let others = if of_queue.len() < order.len() { OtherQueues::Some } else { OtherQueues::None };
         work.push((of_queue, Target::find(tables, pushes, of_queue, others)?));
+    }
+    // The check for such a push holds up pops until the commit, so nothing may wait for a partition after it.
+    if pushes.len() > 1 && pushes.iter().any(|push| push.unique_until == Some(UniqueUntil::Started)) {
+        for (_, partition) in work.iter().flat_map(|(_, target)| &target.partitions) {
+            if partition::try_lock_for_append(tables, partition) == Lock::Busy {
+                wait_for_partition(tables, partition);
+            }
+        }
     }
     for (of_queue, mut target) in work {
         let mut attempts = 0;
@@ -209,7 +218,7 @@ fn append_to_queue(
     if !appended.is_empty() {
         for group in subscription::for_hints(tables, queue.qid).iter().filter(|g| g.registered) {
             for (partition, written) in &appended {
-                delivery_hints::add_for_append(tables, &queue, partition, group, written);
+                delivery_hints::add_for_append(&Consumer { tables, queue: &queue, partition, group }, written);
             }
         }
     }
@@ -321,8 +330,7 @@ impl Writer<'_> {
                 // transaction has stored.
                 let original = match own {
                     _ if let Some(until) = pushes[i].unique_until => {
-                        let caller = Caller::Append { commits: phase == TransactionPhase::Committing };
-                        unique::original(tables, queue, partition, wanted, until, caller)?
+                        unique::original(tables, queue, partition, wanted, until, Caller::Append(phase))?
                     }
                     _ if window > 0 => find_message::duplicate(tables, partition.pid, wanted, created_at - window)?,
                     Some(first) => {

@@ -24,6 +24,7 @@ pub fn new_message_id_at(at: i64) -> u128 {
     IdGenerator::new().reserve(clock::to_unix(at), 1)
 }
 
+#[derive(Clone)]
 pub struct Push<'a> {
     pub tenant: u128,
     pub queue: Cow<'a, str>,

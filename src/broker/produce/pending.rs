@@ -2,7 +2,7 @@
 //! partitions, and write nothing if the transaction rolls back.
 
 use crate::broker::produce::append::{append, forget_first_offsets};
-use crate::broker::produce::message::{Push, Pushed, TransactionPhase, new_message_ids};
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
@@ -159,9 +159,17 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
         pushes
     });
     let tables = Tables::default();
-    let results = append(&tables, &pushes, phase)?;
+    let mut results = append(&tables, &pushes, phase)?;
+    let stored = results.iter().filter(|r| !r.duplicate).count() as i64;
+    for (push, result) in pushes.iter().zip(&mut results) {
+        // After a flush, a consumer may still get the original before the commit, so check such a push again then.
+        if result.duplicate && push.unique_until == Some(UniqueUntil::Started) && phase == TransactionPhase::Running {
+            add(push.clone(), level);
+            result.duplicate = false;
+        }
+    }
     count_duplicates(&tables, &pushes, &results)?;
-    Ok(results.iter().filter(|r| !r.duplicate).count() as i64)
+    Ok(stored)
 }
 
 /// Counts duplicate pushes in the statistics of their queues. A client is not told about a duplicate that is detected

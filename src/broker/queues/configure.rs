@@ -1,11 +1,12 @@
 //! Creates queues with options, and changes the options of existing queues.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::position;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::queue::{self, Queue};
-use crate::tables::{compatible_release, dlq_event, parallel_cursor};
+use crate::tables::{compatible_release, dlq_event, subscription};
 use queen_core::options::{Interface, Mode, QueueOptions};
 
 /// Whether a caller may change the governance options, which decide who approves replays and which data is kept.
@@ -46,7 +47,7 @@ pub fn configure(
         let names: Vec<&str> = changed.keys().map(String::as_str).collect();
         return Err(needs_admin(&format!("changing {} of an existing queue", names.join(", "))));
     }
-    if options.parallel < queue.options.parallel && parallel_cursor::any_of_queue(tables, queue.qid) {
+    if options.parallel < queue.options.parallel && !position::parallel::forbid_first_pops(tables, queue.qid) {
         let message = "option parallel cannot be reduced: consumer groups have already received messages from parallel \
                        partitions, in any order";
         return Err(error(ErrorKind::InvalidOption, message).with_hint(
@@ -73,10 +74,14 @@ fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     if is_faster {
-        delivery_hints::sweep_for_shorter_delay(tables, queue.qid);
+        subscription::of_queue(tables, queue.qid).iter().for_each(|group| delivery_hints::sweep(tables, group));
     }
     let has_new_limits = new.concurrency_limits() != old.concurrency_limits();
-    if is_faster || has_new_limits || (&new.namespace, &new.task) != (&old.namespace, &old.task) {
+    if is_faster
+        || has_new_limits
+        || new.parallel != old.parallel
+        || (&new.namespace, &new.task) != (&old.namespace, &old.task)
+    {
         transaction::wake_consumers(queue.qid);
     }
 }

@@ -1,13 +1,11 @@
 //! Drops a queue with all its data.
 
 use crate::broker::consume::delivery_hints;
-use crate::broker::groups::drop::remove_parallel_cursors;
+use crate::broker::position;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::invalidation::queues_changed;
-use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::{spi, transaction};
-use crate::tables::cursor::{self, LockedCursor};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{dead_letter, dlq_event, partition, subscription, timer};
 use queen_core::options::QueueOptions;
@@ -39,8 +37,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
     subscription::lock_all_groups(queue.qid);
     queues_changed();
     delivery_hints::remove_of_queue(queue.qid);
-    lock_cursors(tables, queue.qid);
-    remove_parallel_cursors(tables, &subscription::of_queue(tables, queue.qid));
+    position::remove_all(tables, &subscription::of_queue(tables, queue.qid));
     partition::prevent_creation(queue.qid);
     delete(
         queue.qid,
@@ -85,18 +82,5 @@ fn delete(qid: i64, statements: &[&str]) {
     queues_changed();
     for statement in statements {
         spi::execute("dropping a queue", statement, &[qid.into()]);
-    }
-}
-
-/// Locks the cursors of all groups, and waits for transactions that are creating cursors.
-fn lock_cursors(tables: &Tables, qid: i64) {
-    let mut groups = subscription::of_queue(tables, qid);
-    groups.sort_by(|a, b| a.name.cmp(&b.name));
-    for group in groups {
-        for pid in cursor::of_group(tables, group.gid) {
-            if let LockedCursor::Missing = cursor::lock_newest(tables, group.gid, pid, IfLocked::Wait) {
-                cursor::cancel_creation(group.gid, pid);
-            }
-        }
     }
 }

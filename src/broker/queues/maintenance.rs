@@ -7,6 +7,7 @@
 use crate::broker::consume::delivery_hints;
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::drop;
+use crate::broker::position;
 use crate::broker::queues::retention::{self, EmptyPartition, Removed};
 use crate::error::Result;
 use crate::pg::advisory_lock::{Creation, lock};
@@ -17,7 +18,7 @@ use crate::pg::{clock, spi};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
-use crate::tables::{compatible_release, cursor, delivery, dlq_tally, parallel_cursor, queue};
+use crate::tables::{compatible_release, dlq_tally, queue};
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -136,11 +137,7 @@ pub struct Tidied {
 /// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
 /// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
 fn tidy() -> Tidied {
-    let orphans = delivery_hints::remove_orphans()
-        + cursor::remove_orphans()
-        + delivery::remove_orphans()
-        + parallel_cursor::remove_orphans()
-        + parallel_cursor::remove_outdated();
+    let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows();
     merge_counters();
     dlq_tally::merge();
     let processed = delete_processed();

@@ -5,18 +5,17 @@
 //! pushes to a dropped partition, the push creates a partition with the same name and a new id.
 
 use crate::broker::inspect::find_message;
-use crate::broker::position::progress::{MAY_ROLL_BACK, ReceivedMessages, start_of};
+use crate::broker::position::parallel::first_in_use;
+use crate::broker::position::progress::Readers;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::Lock;
 use crate::pg::table::Tables;
-use crate::tables::parallel_cursor::is_parallel;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::subscription::{self, Subscription};
-use crate::tables::{cursor, delivery, segment, transaction_id};
+use crate::tables::{segment, subscription, transaction_id};
 use queen_core::id;
 use queen_core::segment::transaction_hash;
 use std::cell::LazyCell;
@@ -59,11 +58,12 @@ pub fn apply(
     }
     let groups = subscription::of_queue(tables, queue.qid);
     for partition in partition::all_after(tables, queue.qid, after) {
-        let passed = match completed {
-            Some(_) => passed_by_all(tables, queue, &groups, &partition)?,
-            None => None,
-        };
-        let first_in_use = LazyCell::new(|| first_in_use(tables, queue, &groups, &partition, age?));
+        let readers = LazyCell::new(|| Readers::of(tables, queue, &partition, &groups));
+        let passed = LazyCell::new(|| {
+            let settled = readers.all.iter().map(|reader| reader.progress(clock::now()).settled());
+            settled.min().filter(|_| readers.is_certain)
+        });
+        let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
         let is_expired = |head: &Head| {
             let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
             is_older(evict)
@@ -72,7 +72,7 @@ pub fn apply(
         };
         if trim(tables, &partition, is_expired, removed)? == Content::Nothing && empty_partition == EmptyPartition::Drop
         {
-            drop_empty(tables, &groups, &partition);
+            drop_empty(tables, &readers, &partition);
         }
         pgrx::check_for_interrupts!();
         if until.is_some_and(|until| clock::now() >= until) {
@@ -82,66 +82,15 @@ pub fn apply(
     Ok(None)
 }
 
-/// Returns the offset up to which all consumer groups are done with a partition's messages. Returns `None` if no group
-/// reads the partition.
-fn passed_by_all(
-    tables: &Tables,
-    queue: &Queue,
-    groups: &[Subscription],
-    partition: &Partition,
-) -> Result<Option<i64>> {
-    let mut lowest = None;
-    for group in groups {
-        // Read the cursor for parallel pops last, whatever the queue's options were when retention began, because a
-        // concurrent pop may be replacing the cursor for ordered pops by it.
-        let of_ordered = cursor::newest(tables, group.gid, partition.pid).map(|cursor| cursor.committed);
-        let settled = match of_ordered {
-            Some(_) if !is_parallel(queue, partition, group) => of_ordered,
-            _ => ReceivedMessages::read(tables, group.gid, partition.pid)
-                .map(|received| received.settled())
-                .or(of_ordered),
-        };
-        let passed = match settled {
-            Some(settled) => settled,
-            // Do not delay retention for a group that pops only by partition name, and has never popped from this
-            // partition.
-            None if !group.registered => continue,
-            None => start_of(tables, group, partition)?,
-        };
-        lowest = Some(lowest.map_or(passed, |l: i64| l.min(passed)));
-    }
-    Ok(lowest)
-}
-
-/// Returns the lowest offset, if any, of a message whose lease or retry delay ends later than the argument `since`, or
-/// whose pop is uncommitted. Considers only groups whose consumers process the partition in parallel.
-fn first_in_use(
-    tables: &Tables,
-    queue: &Queue,
-    groups: &[Subscription],
-    partition: &Partition,
-    since: i64,
-) -> Option<i64> {
-    let first_of_group = |group: &Subscription| {
-        let popped = ReceivedMessages::of_cursor(tables, group.gid, partition.pid)?.unsettled;
-        let uncommitted =
-            popped.iter().filter(|messages| messages.due_at == MAY_ROLL_BACK).map(|messages| messages.first);
-        uncommitted.chain(delivery::first_due_after(tables, group.gid, partition.pid, since)).min()
-    };
-    groups.iter().filter(|group| is_parallel(queue, partition, group)).filter_map(first_of_group).min()
-}
-
 /// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
 /// still has a lease on messages that retention has deleted. The consumer groups' rows for a dropped partition, such as
 /// their cursors, remain until [`crate::broker::queues::maintenance`] deletes them.
-fn drop_empty(tables: &Tables, groups: &[Subscription], partition: &Partition) {
+fn drop_empty(tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
     let now = clock::now();
-    let is_leased = |group: &Subscription| {
-        cursor::newest(tables, group.gid, partition.pid).is_some_and(|cursor| cursor.live_lease(now).is_some())
-            || ReceivedMessages::read(tables, group.gid, partition.pid)
-                .is_some_and(|received| received.unsettled.iter().any(|delivery| delivery.is_leased(now)))
-    };
-    if groups.iter().any(is_leased) || partition::try_lock_for_append(tables, partition) != Lock::Held {
+    let mut unsettled = readers.all.iter().flat_map(|reader| reader.progress(now).unsettled);
+    if unsettled.any(|delivery| delivery.is_leased(now))
+        || partition::try_lock_for_append(tables, partition) != Lock::Held
+    {
         return;
     }
     // Check again that the partition is empty, because an append may have committed before this transaction locked the

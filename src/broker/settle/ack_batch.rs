@@ -1,7 +1,8 @@
 //! Applies several acknowledgments, which can belong to several partitions.
 
-use crate::broker::settle::acks::{self, Ack, Reached};
-use crate::broker::settle::lease;
+use super::acks::{self, Ack, refused};
+use super::{lease, parallel};
+use crate::broker::position::Position;
 use crate::error::{Error, Result};
 use crate::pg::table::Tables;
 use crate::tables::partition;
@@ -62,48 +63,43 @@ pub fn settle_all(
             });
         }
     }
-    let mut cursors = Vec::with_capacity(by_cursor.len());
+    let mut store = |part: &LeaseAcks<'_>, settled: Vec<AckResult>| {
+        for (&position, result) in part.positions.iter().zip(settled) {
+            results[part.request][position].result = result;
+        }
+    };
+    let mut locked = Vec::with_capacity(by_cursor.len());
     for ((group, _, partition_id), parts) in by_cursor {
-        let reached =
-            acks::reach(tables, tenant, partition_id, group).map_err(|e| name_request(parts[0].request, e))?;
-        cursors.push((reached, parts));
+        match acks::find(tables, tenant, partition_id, group).map_err(|e| name_request(parts[0].request, e))? {
+            Ok(rows) => locked.push((rows.consumer(tables).lock_for_ack(), rows, parts)),
+            Err(why) => parts.iter().for_each(|part| store(part, vec![refused(why); part.acks.len()])),
+        }
     }
-    for (reached, mut parts) in cursors {
-        // If a partition is consumed in parallel, all transactions lock the partition's messages sorted by lease id. If
-        // an acknowledgment has no lease id, the messages cannot be locked one lease at a time, so lock all
+    for (mut position, rows, mut parts) in locked {
+        let (consumer, is_parallel) = (&rows.consumer(tables), matches!(position, Position::Parallel(_)));
+        // All transactions lock deliveries in the order of their lease ids. If an acknowledgment has none, lock all
         // acknowledged messages in one step.
-        let by_lease = matches!(reached, Reached::Parallel(_)) && parts.iter().all(|part| part.lease.is_some());
+        let by_lease = is_parallel && parts.iter().all(|part| part.lease.is_some());
         if by_lease {
             parts.sort_by_key(|part| part.lease);
         }
         for step in parts.chunk_by(|a, b| !by_lease || a.lease == b.lease) {
-            lock_messages(tables, &reached, step).map_err(|e| name_request(step[0].request, e))?;
-            for (n, LeaseAcks { request, lease, acks, positions }) in step.iter().enumerate() {
-                let settled = match &reached {
-                    // Reread the consumer group's cursor, because earlier acknowledgments may have moved it.
-                    Reached::Held(held) if n > 0 => {
-                        acks::acks(tables, tenant, held.partition.id, &held.group.name, *lease, acks)
-                    }
-                    _ => acks::acks_of_reached(tables, reached.clone(), *lease, acks),
-                };
-                for (&position, result) in positions.iter().zip(settled.map_err(|e| name_request(*request, e))?) {
-                    results[*request][position].result = result;
+            if is_parallel && step.len() > 1 {
+                let lease = step[0].lease.filter(|_| by_lease);
+                let acks: Vec<Ack<'_>> = step.iter().flat_map(|part| &part.acks).copied().collect();
+                parallel::lock_acknowledged(consumer, lease, &acks).map_err(|e| name_request(step[0].request, e))?;
+            }
+            for (n, part) in step.iter().enumerate() {
+                // Earlier acknowledgments may have moved the cursor.
+                if n > 0 && !is_parallel {
+                    position = consumer.lock_for_ack();
                 }
+                let settled = acks::apply(consumer, &position, part.lease, &part.acks);
+                store(part, settled.map_err(|e| name_request(part.request, e))?);
             }
         }
     }
     Ok(results)
-}
-
-/// Locks the acknowledged messages if their partition is consumed in parallel. Takes no locks if all acknowledgments
-/// come from one client request and name one lease, because [`acks::acks_of_reached`] then locks their messages in an
-/// order that avoids deadlocks.
-fn lock_messages(tables: &Tables, reached: &Reached, parts: &[LeaseAcks<'_>]) -> Result<()> {
-    let (Reached::Parallel(found), [first, _, ..]) = (reached, parts) else { return Ok(()) };
-    let (partition, _, group) = &**found;
-    let lease = first.lease.filter(|_| parts.iter().all(|part| part.lease == first.lease));
-    let acks: Vec<Ack<'_>> = parts.iter().flat_map(|part| &part.acks).copied().collect();
-    acks::parallel::lock_acknowledged(tables, group.gid, partition.pid, lease, &acks)
 }
 
 fn ack_of(item: &AckItem) -> Ack<'_> {
@@ -142,8 +138,8 @@ pub fn settle_batch(tables: &Tables, tenant: u128, group: &str, items: &[AckItem
 /// in the request, or the default group `__QUEUE_MODE__` if no lease is valid.
 pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -> Result<Vec<Acknowledged>> {
     let group = items.iter().find_map(|item| {
-        let partition_id = parse_uuid(item.partition_id.as_deref()?)?;
-        lease::group_of(tables, partition_id, parse_uuid(item.lease_id.as_deref()?)?)
+        let (pid, _, lease) = cursor_of(tables, item).ok()?;
+        lease::group_of(tables, pid, lease?).map(|group| group.name)
     });
     let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;
     for (acknowledged, item) in results.iter_mut().zip(items) {

@@ -1,18 +1,20 @@
 //! Cancels single messages for a consumer group.
 
-use crate::broker::consume::claim::settle_unreceived;
+use super::parallel;
+use crate::broker::consume::delivery_hints;
 use crate::broker::groups::subscribe;
 use crate::broker::inspect::find_message;
-use crate::broker::position::progress::{ReceivedMessages, start_of};
-use crate::broker::settle::acks;
+use crate::broker::position::Consumer;
+use crate::broker::position::parallel::{HeldReceived, converter_of, taker_of};
+use crate::broker::position::progress::State;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
-use crate::tables::parallel_cursor::is_parallel;
+use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::subscription::Subscription;
-use crate::tables::{cursor, dlq_event, timer};
+use crate::tables::{dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
 
@@ -59,7 +61,7 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
         && let Some((partition, offset)) = find(tables, &queue, message_id)?
     {
         if let Some(group) = subscribe::for_cancel(tables, &queue, group)? {
-            result = settle(tables, &queue, &partition, &group, offset)?;
+            result = settle(&Consumer { tables, queue: &queue, partition: &partition, group: &group }, offset)?;
         }
     } else if timer::delete_message(tenant, queue, message_id, MAX_POSTPONED) {
         result = CancelResult::Cancelled;
@@ -81,48 +83,78 @@ fn find(tables: &Tables, queue: &Queue, message_id: u128) -> Result<Option<(Part
     Ok(None)
 }
 
-fn settle(
-    tables: &Tables,
-    queue: &Queue,
-    partition: &Partition,
-    group: &Subscription,
-    offset: i64,
-) -> Result<CancelResult> {
-    let (gid, pid) = (group.gid, partition.pid);
-    let in_order = |hint| {
-        let settled = match cursor::newest(tables, gid, pid) {
-            Some(cursor) => cursor.committed,
-            None => start_of(tables, group, partition)?,
-        };
-        if offset <= settled {
-            return Ok(CancelResult::Done);
-        }
-        let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
-        Err(error(ErrorKind::InvalidArgument, problem).with_hint(hint))
-    };
-    if !is_parallel(queue, partition, group) {
-        return in_order("Set the queue's option parallel to \"all\", if its messages need no order.");
-    }
-    if settle_unreceived(tables, queue, partition, group, offset)? {
-        // Wake waiting consumers at commit, because until then they cannot pop the messages that precede the cancelled
-        // one.
-        transaction::wake_consumers(queue.qid);
-        return Ok(CancelResult::Cancelled);
-    }
+/// Settles the message at `offset`. Waits for a transaction that cancels or acknowledges it or one of its neighbours, but
+/// not for one that has leased it.
+fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    let is_parallel = consumer.is_parallel();
+    // A cancel may leave room below a limit, and pops get the messages before it only after its commit.
+    transaction::wake_consumers(consumer.queue.qid);
     loop {
-        let Some(received) = ReceivedMessages::read(tables, gid, pid) else {
-            return in_order("The partition becomes parallel when its current lease ends. Try again then.");
+        let held = is_parallel.then(|| HeldReceived::lock(consumer, IfLocked::Wait)).flatten();
+        let is_held = held.is_some();
+        if held.is_some_and(|held| skip_unreceived(consumer, held, offset)) {
+            return Ok(CancelResult::Cancelled);
+        }
+        let stored = match consumer.state_of(offset) {
+            State::Settled => return Ok(CancelResult::Done),
+            State::Unsettled(delivery) if delivery.tid.is_some() => Some(delivery),
+            _ => None,
         };
-        let unsettled = received.unsettled.iter().find(|one| (one.first..=one.last).contains(&offset));
-        let Some(delivery) = unsettled else { return Ok(CancelResult::Done) };
-        if delivery.tid.is_none() {
+        let is_popped = || {
+            let has_new_lease = |one: &Delivery| one.lease.is_some() && one.lease != stored.and_then(|old| old.lease);
+            delivery::uncommitted(tables, gid, pid).iter().any(|one| one.contains(offset) && has_new_lease(one))
+        };
+        if let Some(delivery) = &stored {
+            let mut lock = delivery::lock(tables, delivery, IfLocked::Skip);
+            if lock == Lock::Busy && is_popped() {
+                return Ok(CancelResult::InOpenTransaction);
+            } else if lock == Lock::Busy {
+                lock = delivery::lock(tables, delivery, IfLocked::Wait);
+            }
+            if lock == Lock::Held {
+                parallel::remove(consumer, delivery, &[offset].into());
+                let is_running = delivery.is_leased(clock::now());
+                return Ok(if is_running { CancelResult::Running } else { CancelResult::Cancelled });
+            }
+        } else if is_parallel && is_popped() {
             return Ok(CancelResult::InOpenTransaction);
+        } else if let Some(other) = is_parallel.then(|| taker_of(consumer, offset).or(converter_of(consumer))).flatten()
+        {
+            other.wait();
+        } else if !is_held {
+            let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
+            return Err(error(ErrorKind::InvalidArgument, problem).with_hint(match is_parallel {
+                true => "The partition becomes parallel when its current lease ends. Try again then.",
+                false => "Set the queue's option parallel to \"all\", if its messages need no order.",
+            }));
         }
-        let is_leased = delivery.is_leased(clock::now());
-        if acks::parallel::complete_one(tables, delivery, offset) {
-            // Wake waiting consumers, because cancelling the message may bring their group below its concurrency limit.
-            transaction::wake_consumers(queue.qid);
-            return Ok(if is_leased { CancelResult::Running } else { CancelResult::Cancelled });
-        }
+        pgrx::check_for_interrupts!();
     }
+}
+
+/// Maximum number of deliveries for the messages before a cancelled one. Only one consumer at a time can lock a delivery,
+/// so more rows let more consumers work.
+const MAX_EARLIER_ROWS: i64 = 100;
+
+/// Moves the position past a message that no pop has, and lists the unread messages before it for later pops. Returns
+/// `false` if the group has received the message.
+fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: i64) -> bool {
+    let ((gid, pid), now, first) = (consumer.ids(), clock::now(), held.received.upto + 1);
+    if held.is_first() {
+        delivery_hints::add_for_deliveries(consumer);
+    }
+    let is_rolled_back = held.rolled_back.iter().any(|&(first, last)| (first..=last).contains(&offset));
+    if is_rolled_back {
+        held.received.take_back(offset, offset);
+    } else if offset >= first {
+        held.received.take_upto(offset);
+        let size = 1 + (offset - first) / MAX_EARLIER_ROWS;
+        for first in (first..offset).step_by(size as usize) {
+            delivery::insert(consumer.tables, &Delivery::new(gid, pid, now, first, (first + size - 1).min(offset - 1)));
+        }
+        delivery_hints::add(consumer.tables, consumer.group, pid, clock::now());
+    }
+    held.write();
+    is_rolled_back || offset >= first
 }

@@ -1,31 +1,27 @@
 //! Applies acknowledgments to leased messages, and releases and renews leases. The messages of one lease can belong to
 //! several partitions and queues.
 
+use super::acks::{self, Ack, refused};
+use super::last_lease::{self, LeasedFrom};
+use super::{ordered, parallel};
 use crate::broker::consume::delivery_hints;
-use crate::broker::settle::acks::{self, Ack};
+use crate::broker::position::{self, Consumer, ConsumerRows};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
+use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::Delivery;
-use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{cursor, delivery, partition};
+use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
 use queen_core::ack::{AckResult, INVALID_LEASE, UNRESOLVABLE};
 use queen_core::names;
 
-/// Returns the name of the consumer group that holds the given lease on the partition.
-pub fn group_of(tables: &Tables, partition_id: u128, lease: u128) -> Option<String> {
-    let partition = partition::by_id(tables, partition_id)?;
-    let has_lease = |gid| cursor::newest(tables, gid, partition.pid)?.lease.filter(|current| current.id == lease);
-    let of_cursor = cursor::of_lease(tables, lease)
-        .into_iter()
-        .find(|&(gid, pid)| pid == partition.pid && has_lease(gid).is_some());
-    let of_parallel = || delivery::of_lease(tables, lease).into_iter().find(|one| one.pid == partition.pid);
-    let gid = of_cursor.map(|(gid, _)| gid).or_else(|| of_parallel().map(|one| one.gid))?;
-    subscription::by_gid(tables, gid).map(|group| group.name)
+/// Returns the consumer group that holds the given lease on the partition.
+pub fn group_of(tables: &Tables, pid: i64, lease: u128) -> Option<Subscription> {
+    subscription::by_gid(tables, position::holder_of(tables, pid, lease)?)
 }
 
-/// Applies an acknowledgment of a client that names no consumer group. Acknowledges the message for the group that
-/// holds the lease, or for the default group `__QUEUE_MODE__` if no group holds it.
+/// Applies an acknowledgment of a client that names no consumer group: for the group that holds the lease, or for the
+/// default group if none does.
 pub fn settle_by_lease(
     tables: &Tables,
     tenant: u128,
@@ -33,9 +29,14 @@ pub fn settle_by_lease(
     lease: Option<u128>,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
-    let group = lease.and_then(|lease| group_of(tables, partition_id, lease));
-    let group = group.as_deref().unwrap_or(QUEUE_MODE);
-    let result = settle_one(tables, tenant, partition_id, group, lease, ack)?;
+    let Some((partition, queue)) = acks::partition_of(tables, tenant, partition_id)? else {
+        return Ok(refused(acks::NO_PARTITION));
+    };
+    let holder = lease.and_then(|lease| group_of(tables, partition.pid, lease));
+    let result = match &holder.or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE)) {
+        Some(group) => acks::apply_one(&Consumer { tables, queue: &queue, partition: &partition, group }, lease, ack)?,
+        None => refused(acks::NO_CONSUMER),
+    };
     Ok(if lease.is_some() { blame_lease(result) } else { result })
 }
 
@@ -47,83 +48,97 @@ pub fn settle_one(
     lease: Option<u128>,
     ack: Ack<'_>,
 ) -> Result<AckResult> {
-    let results = acks::acks(tables, tenant, partition_id, group, lease, &[ack])?;
-    Ok(results.first().copied().unwrap_or_default())
+    match acks::find(tables, tenant, partition_id, group)? {
+        Ok(rows) => acks::apply_one(&rows.consumer(tables), lease, ack),
+        Err(why) => Ok(refused(why)),
+    }
 }
 
 /// Replaces the error "consumer not found" by "invalid or expired lease", which is clearer to a client that sent a
 /// lease id but no group.
 pub fn blame_lease(result: AckResult) -> AckResult {
-    if result.error == Some(acks::NO_CONSUMER) { acks::refused(INVALID_LEASE) } else { result }
+    if result.error == Some(acks::NO_CONSUMER) { refused(INVALID_LEASE) } else { result }
 }
 
 /// Applies an acknowledgment that identifies its message by lease and transaction id, without a partition. Returns a
 /// result with an error text if the lease has no message with this transaction id. Returns `AmbiguousNack` if several
 /// partitions of the lease have a message with this transaction id (deduplication key).
 pub fn settle_in_lease(tables: &Tables, tenant: u128, lease: u128, ack: Ack<'_>) -> Result<AckResult> {
-    let (mut with_message, mut without) = (Vec::new(), Vec::new());
-    for (gid, pid) in cursor::of_lease(tables, lease) {
-        let Some(partition) = partition::by_pid(tables, pid) else { continue };
-        let Some(group) = subscription::by_gid(tables, gid) else { continue };
-        if acks::partition_of(tables, tenant, partition.id)?.is_none() {
-            continue;
-        }
-        let Some(cursor) = cursor::newest(tables, gid, pid) else { continue };
-        let has_message = acks::in_span(tables, &cursor, &group, ack.transaction_id)?;
-        (if has_message { &mut with_message } else { &mut without }).push((partition.id, group.name));
+    let mut candidates = Vec::new();
+    for (gid, pid) in position::of_lease(tables, lease) {
+        candidates.extend(ConsumerRows::find(tables, tenant, gid, pid)?);
     }
-    for ((gid, pid), has_message) in acks::parallel::find_in_lease(tables, lease, ack.transaction_id)? {
-        let Some(partition) = partition::by_pid(tables, pid) else { continue };
-        let Some(group) = subscription::by_gid(tables, gid) else { continue };
-        if acks::partition_of(tables, tenant, partition.id)?.is_some() {
-            (if has_message { &mut with_message } else { &mut without }).push((partition.id, group.name));
-        }
+    let mut with_message = Vec::new();
+    for rows in candidates.iter().filter(|_| candidates.len() > 1) {
+        with_message.extend(acks::is_in_lease(&rows.consumer(tables), lease, ack.transaction_id)?.then_some(rows));
     }
-    match with_message.as_slice() {
-        [(partition_id, group)] => settle_one(tables, tenant, *partition_id, group, Some(lease), ack),
-        // No leased message has this transaction id, so the acknowledgment fails. Each leased partition may refuse the
-        // acknowledgment for a different reason, so try them all and return the most helpful error text.
+    let apply = |rows: &ConsumerRows| acks::apply_one(&rows.consumer(tables), Some(lease), ack).map(blame_lease);
+    match with_message[..] {
+        [rows] => apply(rows),
+        // Either the lease has one partition, or each will refuse for its own reason. Return the most helpful answer.
         [] => {
             let helpfulness = |result: &AckResult| match result.error {
                 Some(INVALID_LEASE) => 0,
                 Some(UNRESOLVABLE) => 1,
                 _ => 2,
             };
-            let mut best = acks::refused(INVALID_LEASE);
-            for (partition_id, group) in &without {
-                let result = settle_one(tables, tenant, *partition_id, group, Some(lease), ack)?;
-                if helpfulness(&result) > helpfulness(&best) {
-                    best = result;
-                }
-            }
-            Ok(best)
+            let results = candidates.iter().map(apply).collect::<Result<Vec<_>>>()?;
+            Ok(results.into_iter().rev().max_by_key(helpfulness).unwrap_or(refused(INVALID_LEASE)))
         }
-        several => {
-            let transaction_id = names::cut(ack.transaction_id, 64);
-            let message = format!(
-                "the lease has messages with transaction id \"{transaction_id}\" in {} partitions",
-                several.len()
-            );
+        _ => {
+            let (transaction_id, partitions) = (names::cut(ack.transaction_id, 64), with_message.len());
+            let message =
+                format!("the lease has messages with transaction id \"{transaction_id}\" in {partitions} partitions");
             Err(error(ErrorKind::AmbiguousNack, message)
                 .with_hint("Name the partition: queen.ack(partition_id, transaction_id, 'failed', ...)."))
         }
     }
 }
 
+/// Locks a group's cursor, and calls `change` with it, if it is ordered and has this live lease.
+fn with_cursor<T>(
+    tables: &Tables,
+    tenant: u128,
+    lease: u128,
+    (gid, pid): (i64, i64),
+    change: impl FnOnce(&Consumer<'_>, &Cursor) -> T,
+) -> Result<Option<T>> {
+    let Some(rows) = ConsumerRows::find(tables, tenant, gid, pid)? else { return Ok(None) };
+    let consumer = rows.consumer(tables);
+    Ok(consumer.lock_ordered_lease(lease).map(|cursor| change(&consumer, &cursor)))
+}
+
+/// Completes all messages of a lease. Returns their number, or 0 if the lease has ended.
+pub fn complete(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+    let cursors = match last_lease::partitions_of(lease) {
+        LeasedFrom::OneOrdered { gid, pid } => {
+            return Ok(with_cursor(tables, tenant, lease, (gid, pid), ordered::complete_lease)?.unwrap_or(0));
+        }
+        LeasedFrom::OnlyParallel => Vec::new(),
+        LeasedFrom::Any => cursor::of_lease(tables, lease),
+    };
+    let mut completed = 0;
+    for ids in cursors {
+        completed += with_cursor(tables, tenant, lease, ids, ordered::complete_lease)?.unwrap_or(0);
+    }
+    Ok(completed + parallel::complete_lease(tables, tenant, lease)?)
+}
+
 /// Ends a lease without counting a failure, so that its messages can be delivered again. Returns the number of
 /// partitions in the lease.
 pub fn release(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     let mut partitions = 0;
-    for (gid, pid) in cursor::of_lease(tables, lease) {
-        let Some(held) = acks::held(tables, tenant, lease, gid, pid)? else { continue };
-        let mut cursor = held.cursor.clone();
-        cursor.lease = None;
-        delivery_hints::replace_cursor(tables, &held.cursor, &cursor, &held.group);
-        transaction::require_durable();
-        transaction::wake_consumers(held.queue.qid);
-        partitions += 1;
+    for ids in cursor::of_lease(tables, lease) {
+        let released = with_cursor(tables, tenant, lease, ids, |consumer, before| {
+            let mut cursor = before.clone();
+            cursor.lease = None;
+            delivery_hints::replace_cursor(consumer, before, &cursor);
+            transaction::require_durable();
+            transaction::wake_consumers(consumer.queue.qid);
+        })?;
+        partitions += i64::from(released.is_some());
     }
-    Ok(partitions + acks::parallel::release_lease(tables, tenant, lease)?)
+    Ok(partitions + parallel::release_lease(tables, tenant, lease)?)
 }
 
 /// A range of offsets in one partition whose lease was extended.
@@ -149,21 +164,23 @@ pub fn renew(tables: &Tables, tenant: u128, leases: &[u128], seconds: i32) -> Re
     cursors.sort_unstable();
     let mut renewed: Vec<Vec<Renewed>> = leases.iter().map(|_| Vec::new()).collect();
     for (_, pid, gid, n) in cursors {
-        let Some(held) = acks::held(tables, tenant, leases[n], gid, pid)? else { continue };
-        let mut cursor = held.cursor.clone();
-        let Some(current) = cursor.lease.as_mut() else { continue };
-        let end = current.expires_at.max(clock::now() + i64::from(seconds) * 1_000_000);
-        let last = current.batch_end;
-        if end > current.expires_at {
-            current.expires_at = end;
-            delivery_hints::replace_cursor(tables, &held.cursor, &cursor, &held.group);
-        }
-        renewed[n].push(Renewed { pid, first: cursor.committed + 1, last, expires_at: end });
+        let extended = with_cursor(tables, tenant, leases[n], (gid, pid), |consumer, before| {
+            let mut cursor = before.clone();
+            let lease = cursor.lease.as_mut()?;
+            lease.expires_at = lease.expires_at.max(clock::now() + i64::from(seconds) * 1_000_000);
+            let extended =
+                Renewed { pid, first: before.committed + 1, last: lease.batch_end, expires_at: lease.expires_at };
+            if cursor.lease != before.lease {
+                delivery_hints::replace_cursor(consumer, before, &cursor);
+            }
+            Some(extended)
+        })?;
+        renewed[n].extend(extended.flatten());
     }
     // To avoid deadlocks with acknowledgments, lock rows of the table `delivery` only after the groups' cursors.
     let end = clock::now() + i64::from(seconds) * 1_000_000;
     for (&lease, renewed) in leases.iter().zip(&mut renewed) {
-        let of_parallel = acks::parallel::renew_lease(tables, tenant, lease, end)?;
+        let of_parallel = parallel::renew_lease(tables, tenant, lease, end)?;
         renewed.extend(of_parallel.into_iter().map(|delivery| {
             let Delivery { pid, first, last, due_at, .. } = delivery;
             Renewed { pid, first, last, expires_at: due_at }

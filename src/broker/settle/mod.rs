@@ -3,5 +3,9 @@
 pub mod ack_batch;
 pub mod acks;
 pub mod cancel;
+mod failure;
 pub mod last_lease;
 pub mod lease;
+mod ordered;
+mod parallel;
+mod span;

@@ -5,11 +5,13 @@
 //! each acknowledgment. The caller then stores the cursor and any dead letter in one transaction.
 
 pub use crate::delivery_counts::DeliveryCounts;
+pub use verdict::{Verdict, judge};
 
 #[cfg(test)]
 mod histories;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 /// The error for a lease id that is not the id of the active lease, and for a failure that is reported without a lease
 /// id while a lease is active.
@@ -336,14 +338,12 @@ impl Outcome {
         };
         // Move the cursor past the message that has failed for the last time.
         let fail = |at, is_dead_letter| Self { final_failure: Some(at), is_dead_letter, ..release(at, 0) };
-        let is_exhausted = cursor.retries >= policy.retry_limit;
-        match failure {
-            Some((at, Status::DeadLetter)) => fail(at, true),
-            Some((at, Status::NonRetryable)) => fail(at, policy.dead_letter),
-            Some((at, Status::Failed)) if is_exhausted => fail(at, policy.dead_letter),
-            Some((_, Status::Failed)) => release(completed, cursor.retries.saturating_add(1)),
-            Some((_, Status::Retry)) => release(completed, cursor.retries),
-            Some((_, Status::Completed)) | None => match &cursor.lease {
+        match failure.map(|(at, status)| (at, judge(status, cursor.retries, policy))) {
+            Some((at, Verdict::DeadLetter)) => fail(at, true),
+            Some((at, Verdict::Dropped)) => fail(at, false),
+            Some((_, Verdict::Retried)) => release(completed, cursor.retries.saturating_add(1)),
+            Some((_, Verdict::Deferred)) => release(completed, cursor.retries),
+            Some((_, Verdict::Completed)) | None => match &cursor.lease {
                 Some(lease) if completed > cursor.committed && completed >= lease.batch_end => release(completed, 0),
                 _ => Self {
                     cursor: Cursor { committed: completed, ..cursor.clone() },

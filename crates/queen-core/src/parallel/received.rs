@@ -52,9 +52,8 @@ impl Received {
         Self { row: 0, upto, taken: Vec::new() }
     }
 
-    /// Returns the state that the next pop stores, and the ranges of messages that are available again, because the pop
-    /// that had received them was rolled back. The next pop must deliver or store these ranges, because the new state
-    /// assigns them to this pop.
+    /// Returns the state that the next pop stores, and the ranges whose pop was rolled back. These stay listed under
+    /// their missing row, and so stay available to all pops, until one of them calls [`Self::take_back`].
     ///
     /// `writer` returns the state of the transaction that has written the row with a given number, and is called once
     /// for each row.
@@ -73,7 +72,7 @@ impl Received {
                 Writer::Running => next.taken.push(*taken),
                 Writer::Current => next.add(taken.first, taken.last),
                 Writer::RolledBack => {
-                    next.add(taken.first, taken.last);
+                    next.taken.push(*taken);
                     free.push((taken.first, taken.last));
                 }
             }
@@ -87,6 +86,25 @@ impl Received {
             self.add(self.upto + 1, last);
             self.upto = last;
         }
+    }
+
+    /// Records that this pop receives the offsets `first` to `last`, which lie in one range whose pop was rolled back.
+    pub fn take_back(&mut self, first: i64, last: i64) {
+        let Some(at) = self.taken.iter().position(|taken| taken.first <= first && last <= taken.last) else { return };
+        let range = self.taken[at];
+        let rest = [Taken { last: first - 1, ..range }, Taken { first: last + 1, ..range }];
+        self.taken.splice(at..=at, rest.into_iter().filter(|rest| rest.first <= rest.last));
+        self.add(first, last);
+    }
+
+    /// Returns whether this pop, or an earlier one of its transaction, has received messages.
+    pub fn has_taken(&self) -> bool {
+        self.taken.iter().any(|taken| taken.row == self.row)
+    }
+
+    /// Returns whether there are messages whose pop was rolled back, or still may be.
+    pub fn may_get_back(&self) -> bool {
+        self.taken.iter().any(|taken| taken.row != self.row)
     }
 
     fn add(&mut self, first: i64, last: i64) {

@@ -2,26 +2,6 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-const POLICY: FailurePolicy = FailurePolicy { retry_limit: 2, dead_letter: true, conflating: false };
-
-#[test]
-fn a_message_is_retried_up_to_the_limit() {
-    let verdicts = |status| [0, 1, 2].map(|failures| judge(status, failures, false, &POLICY));
-    assert_eq!(verdicts(Status::Failed), [Verdict::Retried, Verdict::Retried, Verdict::DeadLetter]);
-    assert_eq!(verdicts(Status::NonRetryable), [Verdict::DeadLetter; 3]);
-    assert_eq!(verdicts(Status::Retry), [Verdict::Deferred; 3]);
-    let without_dead_letters = FailurePolicy { dead_letter: false, ..POLICY };
-    assert_eq!(judge(Status::Failed, 2, false, &without_dead_letters), Verdict::Dropped);
-    assert_eq!(judge(Status::DeadLetter, 0, false, &without_dead_letters), Verdict::DeadLetter);
-}
-
-#[test]
-fn a_failure_with_a_delay_is_never_final() {
-    for status in [Status::Failed, Status::NonRetryable] {
-        assert_eq!(judge(status, 99, true, &POLICY), Verdict::Retried);
-    }
-}
-
 proptest! {
     #[test]
     fn ranges_without_offsets_contain_all_other_offsets(
@@ -78,9 +58,19 @@ impl Table {
             Some(_) => Writer::Running,
         });
         let received = self.open.entry(transaction).or_default();
-        received.extend(free.into_iter().flat_map(|(first, last)| first..=last));
-        received.extend(next.upto + 1..=next.upto + messages);
-        next.take_upto(next.upto + messages);
+        let mut left = messages;
+        for (first, last) in free {
+            // Take the beginning or the middle of the range, as a pop or a cancel would.
+            let first = if messages == 1 { (first + last) / 2 } else { first };
+            let last = last.min(first + left - 1);
+            if left > 0 {
+                next.take_back(first, last);
+                received.extend(first..=last);
+                left -= last - first + 1;
+            }
+        }
+        received.extend(next.upto + 1..=next.upto + left);
+        next.take_upto(next.upto + left);
         self.rows.insert(next.row, (next, Some(transaction)));
     }
 
@@ -113,7 +103,7 @@ proptest! {
         for transaction in 0..4 {
             table.end(transaction, true);
         }
-        table.pop(0, 1);
+        table.pop(0, 1000);
         table.end(0, true);
         table.delivered.sort_unstable();
         let expected: Vec<i64> = (0..table.delivered.len() as i64).collect();

@@ -1,31 +1,20 @@
 //! Makes a pop turn **undeliverable** messages into dead letters: those past their deadline (if the queue option
 //! `deadlines` is on), and those delivered too often without an acknowledgment (if `maxDeliveries` is set).
 
-use crate::broker::consume::claim::{Claiming, Messages};
+use super::{Messages, Range, Reader};
 use crate::broker::consume::segment_cache;
 use crate::broker::dead_letters::file::{self, Failure};
+use crate::broker::position::Consumer;
 use crate::error::Result;
 use crate::pg::timestamp::iso;
 use crate::pg::{clock, transaction};
 use crate::tables::compatible_release;
-use crate::tables::cursor::Cursor;
 use queen_core::classify::Class;
 use queen_core::deadline;
-use queen_core::options::QueueOptions;
 
 /// Maximum number of undeliverable messages that one pop turns into dead letters, because the client waits until all
 /// these dead letters are written.
 const MAX_UNDELIVERABLE_PER_POP: usize = 100;
-
-/// Number of undeliverable messages that a pop has turned into dead letters.
-#[derive(Default)]
-pub(super) struct FiledCount(usize);
-
-impl FiledCount {
-    pub fn any(&self) -> bool {
-        self.0 > 0
-    }
-}
 
 pub(super) enum Next {
     /// Deliver the batch without its undeliverable messages.
@@ -43,30 +32,23 @@ enum Cause {
     Deliveries(i32),
 }
 
-/// Returns whether a batch may contain messages that have expired or were delivered too often. Compares only the
-/// batch's first message with the limit `maxDeliveries`, because no later message has been delivered more often.
-pub(super) fn is_possible(options: &QueueOptions, cursor: &Cursor, found: &Messages) -> bool {
-    options.deadlines
-        || (options.max_deliveries > 0 && cursor.deliveries.attempts_of(found.first) >= options.max_deliveries)
-}
-
-impl Claiming<'_> {
+impl Reader<'_> {
     /// Removes the undeliverable messages from the start of the batch, turns them into dead letters, and moves the
-    /// in-memory copy of the group's cursor past them. If an undeliverable message follows a deliverable one, ends the
+    /// range past them. If an undeliverable message follows a deliverable one, ends the
     /// batch there and leaves the rest to the next pop.
     ///
     /// A group that gets only the newest message (conflation) skips the older ones even if the newest is undeliverable.
-    pub(super) fn file_undeliverable(
-        &self,
-        cursor: &mut Cursor,
-        found: &mut Messages,
-        filed: &mut FiledCount,
-        now: i64,
-    ) -> Result<Next> {
+    pub(super) fn file_undeliverable(&mut self, range: &mut Range<'_>, found: &mut Messages) -> Result<Next> {
+        // No message has been delivered more often than the first.
+        let options = &self.consumer.queue.options;
+        if !options.deadlines && self.cause(range, found.first, None).is_none() {
+            return Ok(Next::Deliver);
+        }
+        let pid = self.consumer.partition.pid;
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
-            segment_cache::each_frame(self.partition.pid, segment, found.first, found.last, |offset, frame| {
-                match (self.cause(cursor, offset, frame.headers, now), deliver) {
+            segment_cache::each_frame(pid, segment, found.first, found.last, |offset, frame| {
+                match (self.cause(range, offset, frame.headers), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
                     (Some(_), Some((first, last))) if last == i64::MAX => deliver = Some((first, offset - 1)),
                     (None, None) => deliver = Some((offset, i64::MAX)),
@@ -75,48 +57,43 @@ impl Claiming<'_> {
                 Ok(())
             })?;
         }
-        let allowed = MAX_UNDELIVERABLE_PER_POP - filed.0;
+        let allowed = MAX_UNDELIVERABLE_PER_POP - self.filed;
         let too_many = front.len() > allowed;
         front.truncate(allowed);
         for (offset, cause) in front {
-            self.file(cursor, offset, cause, now)?;
-            filed.0 += 1;
+            self.file(range, offset, cause)?;
+            self.filed += 1;
         }
         match deliver {
             _ if too_many => Ok(Next::Stop),
-            None if filed.0 >= MAX_UNDELIVERABLE_PER_POP => Ok(Next::Stop),
+            None if self.filed >= MAX_UNDELIVERABLE_PER_POP => Ok(Next::Stop),
             None => Ok(Next::ReadOn),
             Some((first, last)) => {
-                if first > found.first {
-                    found.first = first;
-                    found.leased_after = first - 1;
-                }
-                found.last = found.last.min(last);
-                let (first, last) = (found.first, found.last);
-                found.segments.retain(|segment| segment.end >= first && segment.base <= last);
+                found.narrow(first, last);
                 Ok(Next::Deliver)
             }
         }
     }
 
-    fn cause(&self, cursor: &Cursor, offset: i64, headers: Option<&[u8]>, now: i64) -> Option<Cause> {
-        let options = &self.queue.options;
+    fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {
+        let options = &self.consumer.queue.options;
         if options.deadlines
             // Ignore an invalid deadline, which can exist if the message was pushed while the queue's option
             // `deadlines` was off.
             && let Some(deadline) = headers.and_then(|h| deadline::from_headers(h).ok().flatten())
         {
             let deadline = deadline.saturating_sub(clock::EPOCH_SHIFT);
-            if deadline <= now {
+            if deadline <= self.now {
                 return Some(Cause::Expired(deadline));
             }
         }
-        let deliveries = cursor.deliveries.attempts_of(offset);
+        let deliveries = range.counts.attempts_of(offset);
         (options.max_deliveries > 0 && deliveries >= options.max_deliveries).then_some(Cause::Deliveries(deliveries))
     }
 
-    fn file(&self, cursor: &mut Cursor, offset: i64, cause: Cause, now: i64) -> Result<()> {
-        if self.queue.options.dead_letter_enabled() {
+    fn file(&self, range: &mut Range<'_>, offset: i64, cause: Cause) -> Result<()> {
+        let (Consumer { tables, queue, partition, group }, now) = (*self.consumer, self.now);
+        if queue.options.dead_letter_enabled() {
             let (text, reason, class) = match cause {
                 Cause::Expired(deadline) => {
                     (format!("not delivered: the deadline {} has passed", iso(deadline)), "expired", Class::Expired)
@@ -131,14 +108,14 @@ impl Claiming<'_> {
                 reason: reason.into(),
                 class: Some(class),
                 code: None,
-                attempts: cursor.deliveries.attempts_of(offset),
-                retries: cursor.retries,
-                first_failed_at: cursor.failing_since.unwrap_or(now),
+                attempts: range.counts.attempts_of(offset),
+                retries: range.failures,
+                first_failed_at: range.failing_since.unwrap_or(now),
                 now,
             };
-            file::file(self.tables, self.queue, self.partition, self.group, &failure, None)?;
+            file::file(tables, queue, partition, group, &failure, None)?;
         }
-        cursor.skip_to(offset);
+        (range.after, range.failures, range.failing_since) = (offset, 0, None);
         transaction::require_durable();
         Ok(())
     }

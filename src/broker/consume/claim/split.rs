@@ -1,0 +1,46 @@
+//! Splits due deliveries into single messages before an open transaction takes a part of one.
+//!
+//! A pop that takes a part of a delivery writes the rest anew, and others see that rest only after its commit. One slow
+//! job would hold up all messages that were returned with it. A background worker can commit the split at once.
+
+use crate::pg::row::{IfLocked, Lock};
+use crate::pg::table::Tables;
+use crate::pg::worker::Worker;
+use crate::pg::{clock, database, transaction};
+use crate::tables::delivery::{self, Delivery};
+
+/// Maximum number of rows that one worker reads, and of single messages that it writes.
+const MAX_ROWS: usize = 1000;
+
+/// Returns whether a pop of `wanted` messages may leave a part of one of the deliveries uncommitted for long.
+pub(super) fn would_hide_rest(due: &[Delivery], mut wanted: i64) -> bool {
+    let is_cut = |delivery: &Delivery| {
+        let taken = if delivery.lease.is_some() { wanted.min(1) } else { wanted };
+        wanted -= delivery.messages();
+        !delivery.is_own && (1..delivery.messages()).contains(&taken)
+    };
+    due.iter().any(is_cut) && transaction::may_stay_open()
+}
+
+/// Runs [`in_worker`], and waits for it. Returns `false` if PostgreSQL has no worker to spare.
+pub(super) fn run_worker(gid: i64, pid: i64) -> bool {
+    Worker::start("queen_splitter", database::current(), &format!("{gid} {pid}")).map(Worker::wait).is_some()
+}
+
+/// `ids` are those of the group and the partition, with a space between them.
+pub fn in_worker(ids: &str) {
+    let Some((Ok(gid), Ok(pid))) = ids.split_once(' ').map(|(gid, pid)| (gid.parse(), pid.parse())) else { return };
+    let (tables, now, mut room) = (&Tables::default(), clock::now(), MAX_ROWS as i64);
+    for delivery in delivery::due(tables, gid, pid, now, MAX_ROWS).deliveries {
+        if room == 0 || delivery.messages() == 1 || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {
+            continue;
+        }
+        delivery::delete(tables, &delivery);
+        let singles = room.min(delivery.messages() - 1);
+        room -= singles;
+        for first in delivery.first..delivery.first + singles {
+            delivery::insert(tables, &Delivery { first, last: first, ..delivery });
+        }
+        delivery::insert(tables, &Delivery { first: delivery.first + singles, ..delivery });
+    }
+}

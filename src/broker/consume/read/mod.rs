@@ -1,0 +1,270 @@
+//! Reads the messages that a pop can deliver from a range of offsets. Both engines use it.
+
+mod undeliverable;
+
+use crate::broker::consume::delivery_hints::{WINDOW_FULL, due_at};
+use crate::broker::consume::segment_cache::{self, ClaimedSegment};
+use crate::broker::position::Consumer;
+use crate::error::Result;
+use crate::pg::index_scan::Visibility;
+use crate::tables::segment;
+use queen_core::delivery_counts::DeliveryCounts;
+use queen_core::lease_keys::LeaseKeys;
+use undeliverable::Next;
+
+/// Number of uncompressed bytes after which a pop stops reading messages. A pop's result must fit into memory, and its
+/// JSON must not exceed PostgreSQL's limit of 1 GB per value.
+const POP_BYTES: usize = 64 << 20;
+
+/// How many more messages and bytes a pop may claim.
+pub struct Budget {
+    pub messages: i64,
+    bytes: usize,
+    /// Whether only the pop's first message may exceed `bytes`. Otherwise, all messages of its last segment may.
+    exact_bytes: bool,
+    has_messages: bool,
+    /// Whether the pop has left a message because of its size.
+    is_full: bool,
+    /// The keys that the pop has leased, or `None` if they cannot be confused.
+    pub keys: Option<LeaseKeys>,
+}
+
+impl Budget {
+    /// `max_bytes` limits the sum of [`segment_cache::size`].
+    pub fn new(batch: i32, max_bytes: Option<usize>) -> Budget {
+        let (bytes, exact_bytes) = (max_bytes.unwrap_or(POP_BYTES).min(POP_BYTES), max_bytes.is_some());
+        Budget { messages: i64::from(batch), bytes, exact_bytes, has_messages: false, is_full: false, keys: None }
+    }
+
+    pub fn is_spent(&self) -> bool {
+        self.messages <= 0 || self.bytes == 0 || self.is_full
+    }
+
+    /// Lowers `messages` to `limit` for a while. Returns the number that the caller must add again.
+    pub fn withhold_above(&mut self, limit: i64) -> i64 {
+        let withheld = (self.messages - limit.max(0)).max(0);
+        self.messages -= withheld;
+        withheld
+    }
+}
+
+/// The offsets that a pop may read, and what has happened to their messages so far.
+pub struct Range<'a> {
+    /// The offset before the first message. The reader moves it past the messages that it turns into dead letters.
+    pub after: i64,
+    pub upto: i64,
+    pub counts: &'a DeliveryCounts,
+    /// How often the first message has failed.
+    pub failures: i32,
+    pub failing_since: Option<i64>,
+}
+
+impl<'a> Range<'a> {
+    pub fn new(after: i64, upto: i64, counts: &'a DeliveryCounts) -> Self {
+        Range { after, upto, counts, failures: 0, failing_since: None }
+    }
+}
+
+pub struct Messages {
+    pub segments: Vec<ClaimedSegment>,
+    bytes: usize,
+    pub first: i64,
+    pub last: i64,
+    /// The offset before the first message of the lease. That of a conflating group also covers the skipped ones.
+    pub leased_after: i64,
+    /// Time at which the oldest leased message was stored.
+    pub written_at: i64,
+}
+
+impl Messages {
+    fn narrow(&mut self, first: i64, last: i64) {
+        if first > self.first {
+            (self.first, self.leased_after) = (first, first - 1);
+        }
+        self.last = self.last.min(last);
+        self.segments.retain(|segment| segment.end >= first && segment.base <= last);
+    }
+}
+
+pub enum Deliverable {
+    Messages(Messages),
+    /// The range has messages, but this pop can deliver none, and no pop can before this time.
+    Later(i64),
+    Nothing,
+}
+
+/// Returns the time at which a pop can deliver the message at the offset `from`, or the next stored one. Returns `None`
+/// if there is none, and `CorruptSegment` if it is damaged.
+pub fn readable_at(consumer: &Consumer<'_>, from: i64, now: i64) -> Result<Option<i64>> {
+    let (tables, pid) = (consumer.tables, consumer.partition.pid);
+    let (first, mut written_at) = (from.max(segment::trimmed(tables, pid) + 1), None);
+    segment::walk_heads(tables, pid, first, first, |head, _| {
+        written_at = Some(head.created_at);
+        Ok(false)
+    })?;
+    let held_back = |at| delayed_until(consumer, at, now).or_else(|| gathered_until(consumer, from - 1, at, now));
+    Ok(written_at.map(|at| held_back(at).unwrap_or(now)))
+}
+
+/// Applies `delayedProcessing` to a message. Without that option, even one that a change of the clock has left dated in
+/// the future is due.
+fn delayed_until(consumer: &Consumer<'_>, written_at: i64, now: i64) -> Option<i64> {
+    let delay = i64::from(consumer.queue.options.delayed_processing) * 1_000_000;
+    Some(written_at + delay).filter(|&time| delay > 0 && time > now)
+}
+
+/// Applies `windowBuffer` to the messages behind the offset `after`, the oldest of which was stored at `written_at`.
+fn gathered_until(consumer: &Consumer<'_>, after: i64, written_at: i64, now: i64) -> Option<i64> {
+    let Consumer { tables, queue, partition, .. } = *consumer;
+    let waiting = || segment::tail(tables, partition.pid, Visibility::CommittedNow).offset - after;
+    let open_at = (queue.options.window_buffer > 0).then(|| due_at(queue, written_at));
+    open_at.filter(|&time| time > now && waiting() < i64::from(WINDOW_FULL))
+}
+
+/// Reads one partition for one pop. It turns undeliverable messages into dead letters, and takes the messages that it
+/// returns off the budget.
+pub struct Reader<'a> {
+    consumer: &'a Consumer<'a>,
+    now: i64,
+    /// Number of dead letters so far.
+    filed: usize,
+}
+
+impl<'a> Reader<'a> {
+    pub fn new(consumer: &'a Consumer<'a>, now: i64) -> Self {
+        Reader { consumer, now, filed: 0 }
+    }
+
+    /// Reads the first messages of the range.
+    pub fn in_order(&mut self, range: &mut Range<'_>, budget: &mut Budget) -> Result<Deliverable> {
+        self.read(range, budget, Self::walk)
+    }
+
+    /// Reads only the partition's newest deliverable message, for a conflating group.
+    pub fn newest(&mut self, range: &mut Range<'_>, budget: &mut Budget) -> Result<Deliverable> {
+        self.read(range, budget, Self::last)
+    }
+
+    fn read(
+        &mut self,
+        range: &mut Range<'_>,
+        budget: &mut Budget,
+        select: fn(&Self, Offsets, &mut Budget) -> Result<Deliverable>,
+    ) -> Result<Deliverable> {
+        let pid = self.consumer.partition.pid;
+        let trimmed = segment::trimmed(self.consumer.tables, pid);
+        let mut found = loop {
+            let from = range.after.max(trimmed) + 1;
+            if from > range.upto {
+                return Ok(Deliverable::Nothing);
+            }
+            let mut found = match select(self, Offsets { from, upto: range.upto, trimmed }, budget)? {
+                Deliverable::Messages(found) => found,
+                nothing => return Ok(nothing),
+            };
+            if let Some(time) = gathered_until(self.consumer, range.after, found.written_at, self.now) {
+                return Ok(Deliverable::Later(time));
+            }
+            match self.file_undeliverable(range, &mut found)? {
+                Next::Deliver => break found,
+                Next::ReadOn => {}
+                Next::Stop => return Ok(Deliverable::Later(self.now)),
+            }
+        };
+        // End the batch before a repeated transaction id, which an acknowledgment could not tell from the first.
+        if let Some(keys) = &mut budget.keys {
+            let mut repeats = found.segments.iter().map(|one| one.first_repeat(pid, found.first, found.last, keys));
+            match repeats.find_map(Result::transpose).transpose()? {
+                Some(offset) if offset == found.first => return Ok(Deliverable::Later(self.now)),
+                Some(offset) => found.narrow(found.first, offset - 1),
+                None => {}
+            }
+        }
+        budget.messages -= found.last - found.first + 1;
+        budget.bytes = budget.bytes.saturating_sub(found.bytes);
+        budget.has_messages = true;
+        Ok(Deliverable::Messages(found))
+    }
+
+    /// Reads segments in order until the pop has enough.
+    fn walk(&self, Offsets { from, upto, trimmed }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
+        let (tables, pid) = (self.consumer.tables, self.consumer.partition.pid);
+        let mut segments: Vec<ClaimedSegment> = Vec::new();
+        let (mut bytes, mut later) = (0, None);
+        let mut last = upto.min(from.saturating_add(budget.messages - 1));
+        // Starting at the first offset of a cached segment saves two index scans.
+        let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
+        segment::walk_heads(tables, pid, start, last, |head, load| {
+            // A cached offset is stale if the extension was recreated, so the scan may start too early.
+            if head.end < from {
+                return Ok(true);
+            }
+            later = delayed_until(self.consumer, head.created_at, self.now);
+            if later.is_some() {
+                return Ok(false);
+            }
+            let segment = segment_cache::load(pid, head, load);
+            let measured = segment.check().and_then(|raw| {
+                let (end, counted) = (segment.end.min(last), segment.counted_bytes(raw, budget.exact_bytes));
+                if !budget.exact_bytes || bytes + counted <= budget.bytes {
+                    return Ok((end, counted));
+                }
+                segment.fitting(from, end, budget.bytes - bytes, !budget.has_messages && segments.is_empty())
+            });
+            let (fits, more) = match measured {
+                Ok(measured) => measured,
+                // Deliver the messages before a damaged segment, and let the next pop report the damage.
+                Err(e) if segments.is_empty() => return Err(e),
+                Err(_) => return Ok(false),
+            };
+            if fits < segment.end.min(last) {
+                (budget.is_full, last, later) = (true, fits, Some(self.now));
+            }
+            if fits >= segment.base.max(from) {
+                bytes += more;
+                segments.push(segment);
+            }
+            Ok(fits < last && bytes < budget.bytes)
+        })?;
+        let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
+            return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
+        };
+        let (first, last, written_at) = (from, newest.end.min(last), oldest.created_at);
+        Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
+    }
+
+    /// Offsets become visible in order, so no message can appear later below the one that this returns.
+    fn last(&self, Offsets { from, .. }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
+        let (tables, pid, now) = (self.consumer.tables, self.consumer.partition.pid, self.now);
+        let tail = segment::tail(tables, pid, Visibility::CommittedNow);
+        let Some(oldest) = tail.written_at.and_then(|_| segment::at_or_before(tables, pid, from)) else {
+            return Ok(Deliverable::Nothing);
+        };
+        let delay = i64::from(self.consumer.queue.options.delayed_processing) * 1_000_000;
+        let invisible = if delay > 0 { segment::first_since(tables, pid, now - delay + 1) } else { None };
+        let last = invisible.map_or(tail.offset, |base| base - 1);
+        if last < from {
+            let is_delayed = tail.offset >= from;
+            return Ok(if is_delayed { Deliverable::Later(oldest.created_at + delay) } else { Deliverable::Nothing });
+        }
+        // Retention may just have deleted the message.
+        let Some(stored) = segment::holding(tables, pid, last) else { return Ok(Deliverable::Nothing) };
+        let segment = segment_cache::single(&stored, last)?;
+        let bytes = segment.check()?;
+        if budget.exact_bytes && budget.has_messages && bytes > budget.bytes {
+            budget.is_full = true;
+            return Ok(Deliverable::Later(now));
+        }
+        let (segments, written_at) = (vec![segment], oldest.created_at);
+        Ok(Deliverable::Messages(Messages { segments, bytes, first: last, last, leased_after: from - 1, written_at }))
+    }
+}
+
+/// The stored part of a [`Range`].
+#[derive(Clone, Copy)]
+struct Offsets {
+    from: i64,
+    upto: i64,
+    /// The last offset that retention has deleted.
+    trimmed: i64,
+}

@@ -1,0 +1,69 @@
+//! The position in an ordered partition: one row, whose lock and lease cover the whole partition.
+
+use super::Consumer;
+use crate::pg::advisory_lock::Guard;
+use crate::pg::row::IfLocked;
+use crate::tables::cursor::{self, Cursor, LockedCursor};
+use crate::tables::delivery::Delivery;
+
+/// A cursor that this transaction has locked, or has the right to create as long as this value lives.
+pub struct HeldCursor {
+    pub cursor: Cursor,
+    reservation: Option<Guard>,
+}
+
+impl HeldCursor {
+    /// Returns `None`, without a lock, if another transaction is in the way or `skips` is true.
+    pub fn lock(consumer: &Consumer<'_>, if_locked: IfLocked, skips: impl Fn(&Cursor) -> bool) -> Option<Self> {
+        let (gid, pid) = consumer.ids();
+        match cursor::lock_unless(consumer.tables, gid, pid, if_locked, skips) {
+            LockedCursor::Busy => None,
+            LockedCursor::Held(cursor) => Some(Self { cursor: *cursor, reservation: None }),
+            LockedCursor::Missing(guard) => {
+                Some(Self { cursor: Cursor::initial(gid, pid, consumer.start()), reservation: Some(guard) })
+            }
+        }
+    }
+
+    /// Keeps others from creating a missing cursor until this transaction ends.
+    pub(super) fn keep_locked(self) -> Cursor {
+        self.reservation.into_iter().for_each(Guard::keep);
+        self.cursor
+    }
+}
+
+impl Consumer<'_> {
+    /// Returns the last offset of another transaction's lease, if that blocks the partition because it is ordered.
+    pub fn blocked_upto(&self, now: i64) -> Option<i64> {
+        let (gid, pid) = self.ids();
+        (!self.may_share()).then(|| cursor::leased_upto(self.tables, gid, pid, now)).flatten()
+    }
+}
+
+/// Returns the messages that were delivered but not settled, as a parallel partition would store them.
+pub(super) fn unsettled(cursor: &Cursor, now: i64) -> Vec<Delivery> {
+    let Cursor { gid, pid, committed, .. } = *cursor;
+    let mut ends: Vec<i64> = cursor.deliveries.ends().chain(cursor.lease.iter().map(|lease| lease.batch_end)).collect();
+    if !ends.is_empty() {
+        // Only the first message can have failed, so it gets a range of its own.
+        ends.push(committed + 1);
+    }
+    ends.retain(|&end| end > committed);
+    ends.sort_unstable();
+    ends.dedup();
+    let mut first = committed + 1;
+    let range = |last| {
+        let mut range = Delivery::new(gid, pid, now, first, last);
+        range.attempts = cursor.deliveries.attempts_of(last);
+        if first == committed + 1 {
+            range.due_at = cursor.busy_until(now).unwrap_or(now);
+            (range.failures, range.failing_since) = (cursor.retries, cursor.failing_since);
+        }
+        if let Some(lease) = cursor.live_lease(now).filter(|lease| last <= lease.batch_end) {
+            (range.lease, range.due_at, range.is_own) = (Some(lease.id), lease.expires_at, cursor.is_own_lease());
+        }
+        first = last + 1;
+        range
+    };
+    ends.into_iter().map(range).collect()
+}

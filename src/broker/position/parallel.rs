@@ -1,0 +1,206 @@
+//! The position in a parallel partition: how far the group has received it ([`Received`]), and the deliveries that it
+//! has not settled. Pops build on each other's uncommitted rows, and lock the position only while they choose messages.
+
+use super::ordered::{self, HeldCursor};
+use super::{Consumer, Outlook, RECHECK, Redeliveries};
+use crate::pg::advisory_lock::{Creation, Guard, lock};
+use crate::pg::clock;
+use crate::pg::index_scan::InProgress;
+use crate::pg::row::{IfLocked, Lock, Tid};
+use crate::pg::table::Tables;
+use crate::tables::cursor::{self, Cursor};
+use crate::tables::delivery::{self, Delivery};
+use crate::tables::parallel_cursor::{self, Newest};
+use crate::tables::{queue, subscription};
+use queen_core::parallel::{Received, Writer};
+
+/// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
+const IN_USE_RECHECK: i64 = 50_000;
+
+/// A position that no other session can move as long as this value lives.
+pub struct HeldReceived<'a> {
+    consumer: Consumer<'a>,
+    /// The state that [`Self::write`] stores.
+    pub received: Received,
+    /// The ranges whose pop was rolled back. They stay in `received` for the next pop unless this one takes them back.
+    pub rolled_back: Vec<(i64, i64)>,
+    /// For the group's first parallel pop: the ordered cursor that it replaces, and [`allow_first_pop`]'s lock.
+    first: Option<(HeldCursor, Guard)>,
+    replaced: Vec<Tid>,
+    _locks: [Guard; 2],
+}
+
+impl<'a> HeldReceived<'a> {
+    /// Locks the position, and converts an ordered one. Returns `None` while that is leased, or while another transaction
+    /// converts it. `if_moved` says whether to wait for a seek or a drop of the group.
+    pub fn lock(consumer: &Consumer<'a>, if_moved: IfLocked) -> Option<Self> {
+        let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+        let not_moved = Guard::shared(Creation::MoveParallelCursor(gid), if_moved)?;
+        let _locks = [Guard::exclusive(Creation::ParallelCursor(gid, pid), IfLocked::Wait)?, not_moved];
+        let mut held = Self {
+            consumer: *consumer,
+            received: Received::starting_after(-1),
+            rolled_back: Vec::new(),
+            first: None,
+            replaced: Vec::new(),
+            _locks,
+        };
+        match parallel_cursor::newest(tables, gid, pid) {
+            Some(newest) if is_being_converted(consumer, &newest) => return None,
+            Some(newest) => held.continue_after(&newest),
+            None => held.convert()?,
+        }
+        Some(held)
+    }
+
+    fn continue_after(&mut self, newest: &Newest) {
+        let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
+        self.replaced.extend((newest.writer != Writer::Running).then_some(newest.tid));
+        (self.received, self.rolled_back) = newest.received.next(|row| {
+            if row == newest.received.row {
+                return newest.writer;
+            }
+            let Some(older) = parallel_cursor::row(tables, gid, pid, row) else { return Writer::RolledBack };
+            self.replaced.extend((older.writer != Writer::Running).then_some(older.tid));
+            older.writer
+        });
+    }
+
+    /// Begins where the ordered cursor stands. Its unsettled messages keep their counts and their pause.
+    fn convert(&mut self) -> Option<()> {
+        let (allowed, now) = (allow_first_pop(&self.consumer)?, clock::now());
+        // A lease stays where it began, or its consumer could not acknowledge until this transaction commits.
+        let is_leased = |cursor: &Cursor| cursor.live_lease(now).is_some();
+        let held = HeldCursor::lock(&self.consumer, IfLocked::Skip, is_leased)?;
+        self.received = Received::starting_after(held.cursor.committed);
+        self.received.row = 1;
+        for delivery in ordered::unsettled(&held.cursor, now) {
+            self.received.take_upto(delivery.last);
+            delivery::insert(self.consumer.tables, &delivery);
+        }
+        self.first = Some((held, allowed));
+        Some(())
+    }
+
+    /// Returns whether deliveries may have come from an ordered cursor, so that they have no delivery hints yet.
+    pub fn is_first(&self) -> bool {
+        self.first.is_some()
+    }
+
+    /// Stores the position if it has changed. The first pop always stores it, even without messages, because a push
+    /// needs a cursor to see that the group has caught up.
+    pub fn write(&self) {
+        let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
+        if self.is_first() || self.received.has_taken() {
+            parallel_cursor::write(tables, gid, pid, &self.received, &self.replaced);
+        }
+        if let Some((held, _)) = &self.first {
+            cursor::remove(tables, &held.cursor);
+        }
+    }
+}
+
+/// Returns whether an open transaction is replacing the ordered cursor. No other pop may build on that, because a
+/// rollback brings the ordered cursor back.
+fn is_being_converted(consumer: &Consumer<'_>, newest: &Newest) -> bool {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    newest.writer == Writer::Running
+        && cursor::exists(tables, gid, pid)
+        && parallel_cursor::committed(tables, gid, pid).is_none()
+}
+
+/// Returns the other open transaction that is replacing the ordered cursor.
+pub fn converter_of(consumer: &Consumer<'_>) -> Option<InProgress> {
+    let (gid, pid) = consumer.ids();
+    parallel_cursor::newest(consumer.tables, gid, pid).filter(|newest| is_being_converted(consumer, newest))?.other
+}
+
+/// Keeps `configure` from reducing the option `parallel` until the caller has written its first parallel cursor. Returns
+/// `None` if a reduction is uncommitted, or has been committed since the caller read the options.
+pub(super) fn allow_first_pop(consumer: &Consumer<'_>) -> Option<Guard> {
+    let guard = Guard::shared(Creation::ParallelOption(consumer.queue.qid), IfLocked::Skip)?;
+    let queue = &queue::by_qid(consumer.tables, consumer.queue.qid).ok()??;
+    Consumer { queue, ..*consumer }.may_share().then_some(guard)
+}
+
+/// Keeps the queue's groups from beginning to read in parallel until this transaction ends. Returns `false` if one has
+/// begun already, perhaps in an open transaction.
+pub fn forbid_first_pops(tables: &Tables, qid: i64) -> bool {
+    lock(Creation::ParallelOption(qid), IfLocked::Wait);
+    !subscription::of_queue(tables, qid).iter().any(|group| has_begun(tables, group.gid))
+}
+
+/// Returns whether the group has read any partition in parallel, perhaps in an open transaction.
+pub fn has_begun(tables: &Tables, gid: i64) -> bool {
+    !parallel_cursor::of_group(tables, gid).is_empty()
+}
+
+/// Returns the ranges of `received` whose pop is open or was rolled back. No committed delivery lists them.
+pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: i64) -> (i64, Vec<Delivery>) {
+    let (gid, pid) = consumer.ids();
+    let received = parallel_cursor::without_committed_pops(consumer.tables, gid, pid, received);
+    (received.upto, received.taken.iter().map(|taken| Delivery::new(gid, pid, now, taken.first, taken.last)).collect())
+}
+
+/// Returns the ranges that other open transactions have taken, each with its transaction.
+fn taken_by_others(consumer: &Consumer<'_>) -> impl Iterator<Item = (i64, i64, InProgress)> {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    let taken = parallel_cursor::newest(tables, gid, pid).into_iter().flat_map(|newest| newest.received.taken);
+    taken.filter_map(move |one| Some((one.first, one.last, parallel_cursor::row(tables, gid, pid, one.row)?.other?)))
+}
+
+/// Returns the other open transaction that has moved the position past `offset`, by a pop or a cancel.
+pub fn taker_of(consumer: &Consumer<'_>, offset: i64) -> Option<InProgress> {
+    taken_by_others(consumer).find(|&(first, last, _)| (first..=last).contains(&offset)).map(|(_, _, other)| other)
+}
+
+/// Returns the lowest offset whose lease or pause ends after `since`, or whose pop is open. Returns `None` for an ordered
+/// partition, in which age retention does not look at leases.
+pub fn first_in_use(consumer: &Consumer<'_>, since: i64) -> Option<i64> {
+    let (gid, pid) = consumer.ids();
+    let open = taken_by_others(consumer).map(|(first, ..)| first).min();
+    open.into_iter().chain(delivery::first_due_after(consumer.tables, gid, pid, since)).min()
+}
+
+/// See [`Consumer::hold_back`].
+pub(super) fn hold_back(consumer: &Consumer<'_>, offset: i64) -> bool {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
+    let is_free = |delivery: Delivery| delivery::lock(tables, &delivery, IfLocked::Skip) == Lock::Held;
+    // An ordered pop that began before the option was turned on may still be open.
+    !cursor::is_being_changed(tables, gid, pid)
+        && taker_of(consumer, offset).is_none()
+        && delivery::holding(tables, gid, pid, offset).is_none_or(is_free)
+}
+
+/// Returns `None` if the group has no parallel cursor, not even an uncommitted one.
+pub(super) fn outlook(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliveries) -> Option<Outlook> {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    let newest = parallel_cursor::newest(tables, gid, pid)?;
+    if is_being_converted(consumer, &newest) || (newest.other.is_some() && !consumer.may_share()) {
+        return Some(Outlook::in_use_until(now + RECHECK));
+    }
+    if Guard::shared(Creation::MoveParallelCursor(gid), IfLocked::Skip).is_none() {
+        return Some(Outlook::in_use_until(now + IN_USE_RECHECK));
+    }
+    let mut may_roll_back = false;
+    let (_, rolled_back) = newest.received.next(|row| {
+        let older = (row != newest.received.row).then(|| parallel_cursor::row(tables, gid, pid, row));
+        let Some(written) = older.as_ref().map_or(Some(&newest), Option::as_ref) else { return Writer::RolledBack };
+        may_roll_back |= written.other.is_some();
+        written.writer
+    });
+    let due = delivery::due(tables, gid, pid, now, 1);
+    let again_at = match redeliveries {
+        _ if !due.deliveries.is_empty() => Some(now),
+        _ if due.more => Some(now + IN_USE_RECHECK),
+        Redeliveries::Due => None,
+        Redeliveries::All => delivery::earliest(tables, gid, pid),
+    };
+    Some(Outlook {
+        next: Some(newest.received.upto + 1),
+        rolled_back: rolled_back.iter().map(|&(first, _)| first).min(),
+        again_at: again_at.into_iter().chain(may_roll_back.then_some(now + RECHECK)).min(),
+        is_in_use: may_roll_back || due.more,
+    })
+}

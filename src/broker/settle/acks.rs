@@ -1,0 +1,63 @@
+//! Finds the partition and the group of acknowledgments, and passes them to the engine of the group's position.
+
+pub use super::failure::{Ack, refused};
+use super::{ordered, parallel};
+use crate::broker::position::{Consumer, ConsumerRows, Position};
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription;
+use queen_core::ack::AckResult;
+
+pub const NO_CONSUMER: &str = "consumer not found";
+pub const NO_PARTITION: &str = "partition not found";
+
+/// Returns the partition with this id and its queue. Returns `None` if the partition does not exist or belongs to
+/// another tenant.
+pub fn partition_of(tables: &Tables, tenant: u128, partition_id: u128) -> Result<Option<(Partition, Queue)>> {
+    let Some(partition) = partition::by_id(tables, partition_id) else { return Ok(None) };
+    let queue = queue::by_qid(tables, partition.qid)?.filter(|q| q.tenant == tenant);
+    Ok(queue.map(|queue| (partition, queue)))
+}
+
+/// Finds a group and a partition as clients name them, or the reason why their acknowledgments are refused.
+pub fn find(
+    tables: &Tables,
+    tenant: u128,
+    partition_id: u128,
+    group: &str,
+) -> Result<std::result::Result<ConsumerRows, &'static str>> {
+    let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(Err(NO_PARTITION)) };
+    let group = subscription::find(tables, queue.qid, group).ok_or(NO_CONSUMER);
+    Ok(group.map(|group| ConsumerRows { queue, partition, group }))
+}
+
+/// Applies acknowledgments that all carry the lease id `lease`, or none. `position` is the latest result of
+/// [`Consumer::lock_for_ack`]. Returns `CorruptSegment` if a segment is damaged, and reports other problems, such as an
+/// expired lease, in the results.
+pub fn apply(
+    consumer: &Consumer<'_>,
+    position: &Position,
+    lease: Option<u128>,
+    acks: &[Ack<'_>],
+) -> Result<Vec<AckResult>> {
+    match position {
+        Position::Unread => Ok(vec![refused(NO_CONSUMER); acks.len()]),
+        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks),
+        Position::Parallel(_) => parallel::acks(consumer, lease, acks),
+    }
+}
+
+pub fn apply_one(consumer: &Consumer<'_>, lease: Option<u128>, ack: Ack<'_>) -> Result<AckResult> {
+    Ok(apply(consumer, &consumer.lock_for_ack(), lease, &[ack])?.pop().unwrap_or_default())
+}
+
+/// Returns whether the lease contains a message of this partition with this transaction id.
+pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<bool> {
+    match consumer.position() {
+        Position::Unread => Ok(false),
+        Position::Ordered(cursor) => ordered::is_in_lease(consumer, &cursor, lease, transaction_id),
+        Position::Parallel(_) => parallel::is_in_lease(consumer, lease, transaction_id),
+    }
+}

@@ -1,0 +1,90 @@
+//! Turns what a consumer reports into the inputs of [`queen_core::ack::judge`], and carries out its verdict on a failed
+//! message: a pause before the retry, or a dead letter. Both engines use it.
+
+use super::span::Span;
+use crate::broker::dead_letters::file::{self, Failure};
+use crate::broker::position::Consumer;
+use crate::error::Result;
+use crate::tables::delivery::Delivery;
+use queen_core::ack::{AckResult, FailurePolicy, Status};
+use queen_core::classify::{classify, read_report};
+use queen_core::retry::{self, RetryTiming};
+use queen_core::segment::transaction_hash;
+
+/// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
+/// the retry could overflow without a limit.
+const MAX_PAUSE: i64 = 100 * 365 * 86_400_000;
+
+/// An acknowledgment of one message, as the client has sent it.
+#[derive(Clone, Copy)]
+pub struct Ack<'a> {
+    pub transaction_id: &'a str,
+    pub status: Status,
+    pub error: Option<&'a str>,
+    pub reason: Option<&'a str>,
+    /// Pause before the message is delivered again, in microseconds, or `None` if the queue's options decide.
+    pub delay: Option<i64>,
+}
+
+/// Returns the result of an acknowledgment that is refused for the reason `why`.
+pub fn refused(why: &'static str) -> AckResult {
+    AckResult { error: Some(why), ..AckResult::default() }
+}
+
+/// Returns the status that the client has sent, or `NonRetryable` for a failure that a retry cannot fix.
+pub fn status(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Status {
+    // With a delay, the consumer has asked to get the message again.
+    if ack.status != Status::Failed || ack.delay.is_some() {
+        return ack.status;
+    }
+    let (said, compiled) = (read_report(ack.reason, ack.error), file::compiled(&consumer.queue.options));
+    let reason = said.reason.as_deref().unwrap_or_default();
+    let (class, _) = classify(&said, reason, ack.error.unwrap_or_default(), compiled.as_ref().map(|both| &both.0));
+    if retry::is_retryable(reason, class, said.code.as_deref()) { Status::Failed } else { Status::NonRetryable }
+}
+
+/// Returns the policy for a message that first failed at `failing_since`. A failure with a `delay` is never final.
+pub fn policy(consumer: &Consumer<'_>, failing_since: Option<i64>, delay: Option<i64>, now: i64) -> FailurePolicy {
+    let options = &consumer.queue.options;
+    let retry_limit = match delay {
+        Some(_) => i32::MAX,
+        None if RetryTiming::of(options).is_out_of_time(failing_since, now) => 0,
+        None => options.retry_limit,
+    };
+    FailurePolicy { retry_limit, dead_letter: options.dead_letter_enabled(), conflating: consumer.group.conflation }
+}
+
+/// Returns the end of the pause before a returned message comes again, or `None` if there is no pause. `failures` is its
+/// number of failures if the consumer has just reported one.
+pub fn pause_end(consumer: &Consumer<'_>, delay: Option<i64>, failures: Option<i32>, now: i64) -> Option<i64> {
+    if let Some(delay) = delay {
+        return Some(now.saturating_add(delay));
+    }
+    let (failures, timing) = (failures?, RetryTiming::of(&consumer.queue.options));
+    let random = || {
+        // The process id gives messages that fail at the same time in different sessions different pauses.
+        let seed = format!("{now} {:?} {}", consumer.ids(), std::process::id());
+        (transaction_hash(&seed) >> 11) as f64 / (1u64 << 53) as f64
+    };
+    let pause = timing.delay(failures, if timing.jitter > 0.0 { random() } else { 0.5 });
+    (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
+}
+
+/// Files the first message of `failed` as a dead letter. `ack` has the result of [`status`].
+pub fn file(consumer: &Consumer<'_>, failed: &Delivery, ack: &Ack<'_>, span: &Span<'_>, now: i64) -> Result<()> {
+    let said = read_report(ack.reason, ack.error);
+    let usual_reason = if ack.status == Status::Failed { "retries_exhausted" } else { "fatal" };
+    let failure = Failure {
+        offset: failed.first,
+        text: ack.error.unwrap_or("Retries exhausted").into(),
+        reason: said.reason.as_deref().unwrap_or(usual_reason).into(),
+        class: said.class,
+        code: said.code.clone(),
+        retries: failed.failures,
+        attempts: failed.attempts,
+        first_failed_at: failed.failing_since.unwrap_or(now),
+        now,
+    };
+    let Consumer { tables, queue, partition, group } = *consumer;
+    file::file(tables, queue, partition, group, &failure, span.message(failed.first)?)
+}

@@ -1,0 +1,122 @@
+//! Applies acknowledgments in an ordered partition, whose cursor the caller has locked. [`queen_core::ack::settle`] has
+//! the rules.
+
+use super::failure::{self, Ack};
+use super::span::{Span, span_segments};
+use crate::broker::consume::delivery_hints;
+use crate::broker::inspect::find_message;
+use crate::broker::position::Consumer;
+use crate::error::Result;
+use crate::pg::{clock, transaction};
+use crate::tables::cursor::Cursor;
+use crate::tables::delivery::Delivery;
+use queen_core::ack::{AckResult, Acknowledgment, INVALID_LEASE, Position, Settlement, Status, settle};
+
+/// Applies acknowledgments that all carry the lease id `lease`, or none.
+pub(super) fn acks(
+    consumer: &Consumer<'_>,
+    cursor: &Cursor,
+    lease: Option<u128>,
+    acks: &[Ack<'_>],
+) -> Result<Vec<AckResult>> {
+    let now = clock::now();
+    if lease.is_some_and(|id| cursor.live_lease(now).is_none_or(|live| live.id != id)) {
+        return Ok(vec![failure::refused(INVALID_LEASE); acks.len()]);
+    }
+    let (after, end) = delivered(consumer, cursor);
+    let stored = span_segments(consumer.tables, cursor.pid, after, end)?;
+    let span = Span::new(&stored, after, end, acks.len())?;
+    let mut items = Vec::with_capacity(acks.len());
+    for ack in acks {
+        let position = match span.find(ack.transaction_id)? {
+            Some(offset) => Position::Offset(offset),
+            None => find_outside(consumer, cursor, after, ack.transaction_id)?,
+        };
+        items.push(Acknowledgment { position, status: failure::status(consumer, ack) });
+    }
+    let failures = items.iter().zip(acks).filter_map(|(item, ack)| match item.position {
+        Position::Offset(offset) if item.status != Status::Completed => {
+            Some((offset, Ack { status: item.status, ..*ack }))
+        }
+        _ => None,
+    });
+    // A dead letter is not delivered again, so its delay would only hold up the messages after it.
+    let delays = failures.clone().map(|(offset, ack)| (offset, ack.delay.filter(|_| ack.status != Status::DeadLetter)));
+    let delay = delays.filter(|&(offset, _)| offset > cursor.committed).min().and_then(|(_, delay)| delay);
+    let policy = failure::policy(consumer, cursor.failing_since, delay, now);
+    let settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
+    if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
+        // Without an error text of its own, a dead letter gets the first one of the request.
+        let ack = Ack { error: ack.error.or_else(|| acks.iter().find_map(|other| other.error)), ..ack };
+        let failed = Delivery {
+            attempts: cursor.deliveries.attempts_of(offset),
+            failures: settlement.dead_letter_retries,
+            failing_since: cursor.failing_since,
+            ..Delivery::new(cursor.gid, cursor.pid, now, offset, offset)
+        };
+        failure::file(consumer, &failed, &ack, &span, now)?;
+    }
+    store(consumer, cursor, &settlement, delay, now);
+    Ok(settlement.results)
+}
+
+/// Completes all messages of the cursor's lease, and returns their number.
+pub(super) fn complete_lease(consumer: &Consumer<'_>, cursor: &Cursor) -> i64 {
+    let Some(lease) = &cursor.lease else { return 0 };
+    let item = Acknowledgment { position: Position::Offset(lease.batch_end), status: Status::Completed };
+    let now = clock::now();
+    // The lease was live when the caller locked the cursor.
+    let (live_at, policy) = (lease.expires_at - 1, failure::policy(consumer, None, None, now));
+    store(consumer, cursor, &settle(&cursor.as_ack_state(), Some(lease.id), live_at, &[item], &policy), None, now);
+    lease.batch_end - cursor.committed
+}
+
+fn store(consumer: &Consumer<'_>, before: &Cursor, settlement: &Settlement, delay: Option<i64>, now: i64) {
+    if !settlement.cursor_changed {
+        return;
+    }
+    let (next, mut cursor) = (&settlement.cursor, before.clone());
+    cursor.failing_since = (next.retries > 0).then_some(before.failing_since.unwrap_or(now));
+    (cursor.committed, cursor.retries, cursor.lease) = (next.committed, next.retries, next.lease.clone());
+    let failures = settlement.failure_counted.then_some(next.retries);
+    cursor.not_before = failure::pause_end(consumer, delay.filter(|_| next.lease.is_none()), failures, now);
+    cursor.deliveries.advance(cursor.committed);
+    delivery_hints::replace_cursor(consumer, before, &cursor);
+    transaction::require_durable();
+    if before.hinted_at().is_some() && cursor.lease.is_none() {
+        // Only one consumer can lease the partition, unless it becomes parallel now. All must learn when a delayed retry
+        // is due, because a single one might be busy then.
+        let wakes_all = cursor.not_before.is_some() || consumer.may_share();
+        transaction::wake_some_consumers(consumer.queue.qid, if wakes_all { usize::MAX } else { 1 });
+    }
+}
+
+/// Finds a message that the last pop has not delivered, to recognise one that is settled already. `after` is the offset
+/// before the delivered messages.
+fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transaction_id: &str) -> Result<Position> {
+    let found = find_message::find(consumer.tables, cursor.pid, transaction_id)?;
+    // Without a lease, the group may acknowledge any later message. With one, only those that conflation has skipped.
+    let free = if cursor.lease.is_none() { i64::MAX } else { after };
+    let above = found.iter().map(|f| f.offset).find(|&offset| offset > cursor.committed && offset <= free);
+    let below = found.iter().map(|f| f.offset).find(|&offset| offset <= cursor.committed);
+    Ok(above.or(below).map_or(Position::NotFound, Position::Offset))
+}
+
+/// Returns whether the cursor has this lease, and that contains a message with this transaction id.
+pub(super) fn is_in_lease(consumer: &Consumer<'_>, cursor: &Cursor, lease: u128, transaction_id: &str) -> Result<bool> {
+    if cursor.lease.as_ref().is_none_or(|current| current.id != lease) {
+        return Ok(false);
+    }
+    let (after, end) = delivered(consumer, cursor);
+    let stored = span_segments(consumer.tables, cursor.pid, after, end)?;
+    let is_skipped = |position| matches!(position, Position::Offset(offset) if offset > cursor.committed);
+    Ok(Span::new(&stored, after, end, 1)?.find(transaction_id)?.is_some()
+        || (after > cursor.committed && is_skipped(find_outside(consumer, cursor, after, transaction_id)?)))
+}
+
+/// Returns the offset before the first message that the lease has delivered, and that of the last one. A conflating
+/// group has got only the last.
+fn delivered(consumer: &Consumer<'_>, cursor: &Cursor) -> (i64, i64) {
+    let end = cursor.lease.as_ref().map_or(cursor.committed, |lease| lease.batch_end);
+    (if consumer.group.conflation { cursor.committed.max(end - 1) } else { cursor.committed }, end)
+}

@@ -1,0 +1,266 @@
+//! Applies acknowledgments in a parallel partition, and ends or extends its leases. An acknowledgment settles only the
+//! message that it names, and locks only that message's row in `delivery`.
+
+use super::failure::{self, Ack, refused};
+use super::span::{Span, span_segments};
+use crate::broker::consume::delivery_hints;
+use crate::broker::inspect::find_message;
+use crate::broker::position::progress::State;
+use crate::broker::position::{Consumer, ConsumerRows};
+use crate::error::Result;
+use crate::pg::row::{IfLocked, Lock};
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::delivery::{self, Delivery};
+use crate::tables::segment::Stored;
+use queen_core::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
+use queen_core::parallel::without;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
+pub(super) fn acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Vec<AckResult>> {
+    loop {
+        // Retry if another transaction changed a `delivery` row of the acknowledged messages before it was locked.
+        if let Some(results) = try_acks(consumer, lease, acks)? {
+            return Ok(results);
+        }
+    }
+}
+
+fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<Option<Vec<AckResult>>> {
+    let (tables, leased) = (consumer.tables, leased(consumer, lease));
+    if lease.is_some() && leased.is_empty() {
+        return Ok(Some(vec![refused(INVALID_LEASE); acks.len()]));
+    }
+    let stored = stored(tables, &leased)?;
+    let spans = spans(&leased, &stored, acks.len())?;
+    // Maps the offset of each acknowledged message to its index in `acks`, with one map per `delivery` row.
+    let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
+    let mut places = Vec::with_capacity(acks.len());
+    for (n, ack) in acks.iter().enumerate() {
+        let place = find(&spans, ack.transaction_id)?;
+        // Ignore a nack that has no lease id, because the message may now be leased to another consumer.
+        if let Some((at, offset)) = place
+            && (lease.is_some() || ack.status == Status::Completed)
+        {
+            let counts = acked[at].entry(offset).or_insert(n);
+            if acks[*counts].status.is_better_than(ack.status) {
+                *counts = n;
+            }
+        }
+        places.push(place);
+    }
+    for (delivery, acked) in leased.iter().zip(&acked) {
+        if !acked.is_empty() && delivery::lock(tables, delivery, IfLocked::Wait) != Lock::Held {
+            return Ok(None);
+        }
+    }
+    let mut verdicts = BTreeMap::new();
+    let mut is_released = true;
+    for ((delivery, acked), span) in leased.iter().zip(&acked).zip(&spans) {
+        for (&offset, &n) in acked {
+            let message = Delivery { first: offset, last: offset, lease: None, ..*delivery };
+            verdicts.insert(offset, settle_one(consumer, &message, &acks[n], span)?);
+        }
+        is_released &= acked.len() as i64 == delivery.messages();
+        if !acked.is_empty() {
+            remove(consumer, delivery, &acked.keys().copied().collect());
+        }
+    }
+    let result = |(ack, place): (&Ack<'_>, Option<(usize, i64)>)| match place.map(|(_, offset)| verdicts.get(&offset)) {
+        Some(Some(verdict)) => Ok(AckResult {
+            success: true,
+            lease_released: is_released,
+            dlq: *verdict == Verdict::DeadLetter,
+            dropped: *verdict == Verdict::Dropped,
+            settled: i64::from(matches!(verdict, Verdict::Completed | Verdict::DeadLetter | Verdict::Dropped)),
+            ..AckResult::default()
+        }),
+        Some(None) => Ok(refused(INVALID_LEASE)),
+        None => result_of_other(consumer, ack),
+    };
+    acks.iter().zip(places).map(result).collect::<Result<Vec<_>>>().map(Some)
+}
+
+/// Returns the group's deliveries with a live lease: with this one, or with any.
+fn leased(consumer: &Consumer<'_>, lease: Option<u128>) -> Vec<Delivery> {
+    let (gid, pid) = consumer.ids();
+    let Some(lease) = lease else { return delivery::leased(consumer.tables, gid, pid) };
+    let (mut leased, now) = (delivery::of_lease(consumer.tables, lease), clock::now());
+    leased.retain(|delivery| (delivery.gid, delivery.pid) == (gid, pid) && delivery.is_leased(now));
+    leased
+}
+
+/// Locks the `delivery` rows of the acknowledged messages, so that the caller can apply the acknowledgments in any
+/// order without a deadlock. If `lease` is `None`, searches all leases that the consumer group has in the partition.
+pub fn lock_acknowledged(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> Result<()> {
+    let tables = consumer.tables;
+    loop {
+        let leased = leased(consumer, lease);
+        let stored = stored(tables, &leased)?;
+        let spans = spans(&leased, &stored, acks.len())?;
+        let mut acknowledged = BTreeSet::new();
+        for ack in acks {
+            acknowledged.extend(find(&spans, ack.transaction_id)?.map(|(at, _)| at));
+        }
+        if acknowledged.into_iter().all(|at| delivery::lock(tables, &leased[at], IfLocked::Wait) == Lock::Held) {
+            return Ok(());
+        }
+    }
+}
+
+/// Reads the stored messages for each offset range in `deliveries`.
+fn stored(tables: &Tables, deliveries: &[Delivery]) -> Result<Vec<Vec<Stored>>> {
+    deliveries.iter().map(|one| span_segments(tables, one.pid, one.first - 1, one.last)).collect()
+}
+
+fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<Stored>], ids: usize) -> Result<Vec<Span<'s>>> {
+    deliveries.iter().zip(stored).map(|(one, stored)| Span::new(stored, one.first - 1, one.last, ids)).collect()
+}
+
+/// Searches the message ranges `spans` for the message that its producer has named `transaction_id`, and returns the
+/// index of its range and its offset in the partition.
+fn find(spans: &[Span<'_>], transaction_id: &str) -> Result<Option<(usize, i64)>> {
+    for (at, span) in spans.iter().enumerate() {
+        if let Some(offset) = span.find(transaction_id)? {
+            return Ok(Some((at, offset)));
+        }
+    }
+    Ok(None)
+}
+
+/// Carries out the verdict on one message, which the caller removes from its lease.
+fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: &Span<'_>) -> Result<Verdict> {
+    let (ack, now) = (Ack { status: failure::status(consumer, ack), ..*ack }, clock::now());
+    let verdict =
+        judge(ack.status, message.failures, &failure::policy(consumer, message.failing_since, ack.delay, now));
+    let pause_end = |failures| failure::pause_end(consumer, ack.delay, failures, now).unwrap_or(now);
+    match verdict {
+        Verdict::Completed | Verdict::Dropped => {}
+        Verdict::Deferred => {
+            // This attempt does not count towards `maxDeliveries`, which is for messages that crash their consumers.
+            let (deferrals, attempts) = (message.deferrals.saturating_add(1), message.attempts.saturating_sub(1));
+            give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, ..*message });
+        }
+        Verdict::Retried => {
+            let (failures, failing_since) = (message.failures.saturating_add(1), message.failing_since.or(Some(now)));
+            give_back(consumer, &Delivery { due_at: pause_end(Some(failures)), failures, failing_since, ..*message });
+        }
+        Verdict::DeadLetter => failure::file(consumer, message, &ack, span, now)?,
+    }
+    Ok(verdict)
+}
+
+/// Removes messages from a locked delivery.
+pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTreeSet<i64>) {
+    delete(consumer, delivery);
+    for (first, last) in without(delivery.first, delivery.last, offsets) {
+        delivery_hints::store_rest(consumer, &Delivery { first, last, ..*delivery }, delivery.due_at);
+    }
+}
+
+/// Deletes a locked delivery. In a queue with a limit, that makes room for waiting consumers.
+fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
+    delivery::delete(consumer.tables, delivery);
+    transaction::require_durable();
+    if consumer.queue.options.concurrency > 0 || consumer.queue.options.partition_concurrency > 0 {
+        transaction::wake_consumers(consumer.queue.qid);
+    }
+}
+
+fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
+    delivery_hints::store_delivery(consumer, delivery);
+    // Even if it is due later, waiting consumers must shorten their sleep.
+    transaction::wake_consumers(consumer.queue.qid);
+}
+
+/// Answers a consumer that acknowledges a message which it has not leased.
+fn result_of_other(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Result<AckResult> {
+    let found = find_message::find(consumer.tables, consumer.partition.pid, ack.transaction_id)?;
+    Ok(match found.iter().any(|found| matches!(consumer.state_of(found.offset), State::Settled)) {
+        true if ack.status == Status::Completed => AckResult { success: true, noop: true, ..AckResult::default() },
+        true => refused(ALREADY_COMMITTED),
+        false => refused(UNRESOLVABLE),
+    })
+}
+
+/// Locks a lease's rows in the table `delivery`, calls `change` with each of them, and returns them. Skips `delivery`
+/// rows that belong to another tenant or whose lease has expired. With [`IfLocked::Skip`], a row that another
+/// transaction has locked is returned without being passed to the callback `change`, unless that transaction has popped
+/// the row's messages again.
+fn change_lease(
+    tables: &Tables,
+    tenant: u128,
+    lease: u128,
+    if_locked: IfLocked,
+    mut change: impl FnMut(&Consumer<'_>, &mut Delivery),
+) -> Result<Vec<Delivery>> {
+    let mut changed: Vec<Delivery> = Vec::new();
+    loop {
+        let mut is_complete = true;
+        for mut delivery in delivery::of_lease(tables, lease) {
+            let is_known = changed.iter().any(|one| (one.pid, one.first) == (delivery.pid, delivery.first));
+            let is_leased = delivery.is_leased(clock::now());
+            if is_known || (!is_leased && if_locked == IfLocked::Wait) {
+                continue;
+            }
+            let Some(rows) = ConsumerRows::find(tables, tenant, delivery.gid, delivery.pid)? else { continue };
+            match delivery::lock(tables, &delivery, if_locked) {
+                Lock::Held if !is_leased => continue,
+                Lock::Held => change(&rows.consumer(tables), &mut delivery),
+                Lock::Busy if !is_leased && delivery::is_leased_again(tables, &delivery) => continue,
+                Lock::Busy => {}
+                Lock::Gone => {
+                    // Another transaction has replaced or deleted this `delivery` row, so start again with the lease's
+                    // current rows, which must be locked in a fixed order.
+                    is_complete = false;
+                    break;
+                }
+            }
+            changed.push(delivery);
+        }
+        if is_complete {
+            return Ok(changed);
+        }
+    }
+}
+
+/// Completes all messages of a lease, and returns their number.
+pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+    let completed = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, one| delete(consumer, one))?;
+    Ok(completed.iter().map(Delivery::messages).sum())
+}
+
+/// Ends a lease, so that its messages can be delivered again. Returns how many partitions it covered.
+pub(super) fn release_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
+    let released = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, delivery| {
+        delete(consumer, delivery);
+        give_back(consumer, &Delivery { lease: None, due_at: clock::now(), ..*delivery });
+    })?;
+    Ok(released.iter().map(|delivery| delivery.pid).collect::<BTreeSet<_>>().len() as i64)
+}
+
+/// Extends a lease until at least `end`, and returns its deliveries. Does not wait for a transaction that has locked one,
+/// because that may stay open for long. Until it ends, no other consumer gets these messages.
+pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) -> Result<Vec<Delivery>> {
+    let renewed = change_lease(tables, tenant, lease, IfLocked::Skip, |consumer, delivery| {
+        if end > delivery.due_at {
+            delivery::delete(tables, delivery);
+            delivery.due_at = end;
+            delivery_hints::store_delivery(consumer, delivery);
+        }
+    })?;
+    if renewed.iter().any(|delivery| delivery.due_at < end && delivery.messages() > 1) {
+        pgrx::warning!(
+            "the lease was not extended for all messages, because an open transaction is settling one of their batch; \
+             renew it again when that transaction has ended"
+        );
+    }
+    Ok(renewed)
+}
+
+pub(super) fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<bool> {
+    let leased = leased(consumer, Some(lease));
+    let stored = stored(consumer.tables, &leased)?;
+    Ok(find(&spans(&leased, &stored, 1)?, transaction_id)?.is_some())
+}
