@@ -1,0 +1,135 @@
+//! A message that is due is found by `wait` and `pop` without a further push, whatever other transactions do.
+
+use crate::one_queue::*;
+use queen_tests::session::Session;
+use serde_json::json;
+
+/// Pops one of the due messages `a` to `e` in an open transaction, and checks that another consumer gets the others.
+async fn open_pop_takes_only_its_message(session: &Session, open: &Session) {
+    open.run("BEGIN").await;
+    let mut all = pop(open, "").await;
+    assert_eq!(all.len(), 1);
+    let held = ids(&all);
+    while all.len() < 5 {
+        all.extend(wait_and_pop(session, "batch => 9").await);
+    }
+    assert_eq!(ids(&all), "a b c d e");
+    open.run("ROLLBACK").await;
+    assert_eq!(ids(&wait_and_pop(session, "batch => 9").await), held);
+    assert_eq!(drain(session).await, "");
+}
+
+async fn five_messages() -> [Session; 2] {
+    let [session, open] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    push(&session, "a b c d e").await;
+    [session, open]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_pop_does_not_hide_the_rest_of_a_released_batch() {
+    let [session, open] = five_messages().await;
+    session.run("SELECT queen.release(lease_id) FROM queen.pop('q', 'g', 5) LIMIT 1").await;
+    open_pop_takes_only_its_message(&session, &open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_pop_does_not_hide_the_rest_of_an_expired_batch() {
+    let [session, open] = five_messages().await;
+    pop(&session, "batch => 5, lease_seconds => 1").await;
+    outlast_short_leases(&session).await;
+    open_pop_takes_only_its_message(&session, &open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_pop_does_not_hide_the_rest_of_a_batch_that_was_rolled_back() {
+    let [session, open] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    push(&session, "a b c d e f").await;
+    open.run("BEGIN").await;
+    pop(&open, "batch => 5").await;
+    assert_eq!(drain(&session).await, "f");
+    open.run("ROLLBACK").await;
+    open_pop_takes_only_its_message(&session, &open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_beside_an_open_ack_extends_the_other_messages_if_it_says_so() {
+    let [session, open, observer] = sessions().await;
+    for end in ["COMMIT", "ROLLBACK"] {
+        create(&session, json!({"parallel": "all"})).await;
+        push(&session, "a b").await;
+        let batch = pop(&session, "batch => 2").await;
+        succeed(&open, &format!("BEGIN; {}", ack(&batch[0], "completed"))).await;
+        let renew = format!("SELECT queen.renew_lease({}, 7200) IS NOT NULL", lease(&batch[0]));
+        let (renewal, _) = session.start_and_watch(&observer, &renew).await;
+        open.run(end).await;
+        let is_extended = "SELECT g.lease_expires_at > now() + interval '1 hour'
+                             FROM queen.partitions p, queen.message_groups(p.partition_id, 1) g";
+        assert_eq!(text(renewal.result().await), session.one(is_extended).await, "{end}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_lease_of_a_pop_by_name_is_found_by_pops_that_name_no_partition() {
+    let [session, open] = sessions().await;
+    for parallel in ENGINES {
+        create_unread(&session, json!({"parallel": parallel})).await;
+        push(&session, "before").await;
+        assert_eq!(ids(&pop(&session, "partition => 'Default', auto_ack => true").await), "before");
+        push(&session, "a").await;
+        open.run("BEGIN").await;
+        assert_eq!(ids(&pop(&open, "partition => 'Default', lease_seconds => 1").await), "a");
+        assert_eq!(pop(&session, "").await, []);
+        open.run("COMMIT").await;
+        // On a slow machine, the lease has ended already.
+        let mut again = pop(&session, "").await;
+        if again.is_empty() {
+            again = wait_and_pop(&session, "").await;
+        }
+        assert_eq!((ids(&again).as_str(), again[0].attempt), ("a", 2), "{parallel}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_is_found_although_its_nack_has_waited_for_a_lock() {
+    let [session, open, consumer, observer] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    push(&session, "a b").await;
+    let batch = pop(&session, "batch => 2").await;
+    succeed(&open, &format!("BEGIN; {}", ack(&batch[0], "completed"))).await;
+    let (failure, _) = session.start_and_watch(&observer, &nack(&batch[1], None)).await;
+    // A pop looks back only 0.1 seconds before its session's previous pop.
+    consumer.run("SELECT pg_sleep(0.3)").await;
+    let mut again = pop(&consumer, "partition => 'Default'").await;
+    open.run("ROLLBACK").await;
+    assert_eq!(text(failure.result().await), "t");
+    again.extend(pop(&consumer, "").await);
+    if again.is_empty() {
+        again = wait_and_pop(&observer, "").await;
+    }
+    assert_eq!(ids(&again), "b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_pops_do_not_file_the_same_expired_retry() {
+    let [session, open, observer] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    session
+        .run(
+            r#"SELECT queen.push('q', '1', transaction_id => id, headers => '{"x-deadline": "2001-01-01T00:00:00Z"}')
+                 FROM unnest('{a, b, c}'::text[]) id"#,
+        )
+        .await;
+    let batch = pop(&session, "batch => 3").await;
+    for (message, status) in batch.iter().zip(["failed", "failed", "completed"]) {
+        succeed(&session, &ack(message, status)).await;
+    }
+    session.run(&configure(json!({"deadlines": true}))).await;
+    assert_eq!(open.number("BEGIN; SELECT count(*) FROM queen.pop('q', 'g')").await, 0);
+    let second = "SELECT count(*) FROM queen.pop('q', 'g', partition => 'Default')";
+    assert_eq!(without_waiting(&session, &observer, second).await, "0");
+    open.run("COMMIT").await;
+    assert_eq!(drain(&session).await, "");
+    assert_eq!(session.one("SELECT string_agg(transaction_id, ' ' ORDER BY \"offset\") FROM queen.dlq()").await, "a b");
+}
