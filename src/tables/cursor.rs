@@ -243,9 +243,9 @@ fn from_newest<T>(table: &Table, gid: i64, pid: i64, mut read: impl FnMut(&mut S
     None
 }
 
-/// Returns whether another transaction has an uncommitted change to the group's cursor in the partition.
-pub fn is_being_changed(tables: &Tables, gid: i64, pid: i64) -> bool {
-    from_newest(&tables.cursor().borrow(), gid, pid, |scan, _| scan.in_progress().is_some()).unwrap_or(false)
+/// Returns the other transaction that has an uncommitted change to the group's cursor in the partition.
+pub fn changed_by(tables: &Tables, gid: i64, pid: i64) -> Option<InProgress> {
+    from_newest(&tables.cursor().borrow(), gid, pid, |scan, _| scan.in_progress())?
 }
 
 /// Returns the last committed state of a consumer group's cursor in a partition, without locking the cursor.

@@ -110,6 +110,12 @@ pub fn insert(tables: &Tables, delivery: &Delivery) -> i64 {
     }
 }
 
+/// Writes a row that only [`uncommitted`] returns, and only as long as this transaction is open.
+pub fn show_until_commit(tables: &Tables, delivery: &Delivery) {
+    let table = tables.delivery().borrow();
+    table.delete(insert_row(&table, delivery, delivery.due_at));
+}
+
 fn insert_row(table: &Table, delivery: &Delivery, due_at: i64) -> Tid {
     table.insert_next_state(&[
         Value::Int8(delivery.gid),

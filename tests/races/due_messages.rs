@@ -54,19 +54,23 @@ async fn an_open_pop_does_not_hide_the_rest_of_a_batch_that_was_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewal_beside_an_open_ack_extends_the_other_messages_if_it_says_so() {
-    let [session, open, observer] = sessions().await;
+async fn a_renewal_beside_an_open_ack_warns_and_returns_the_real_end() {
+    let [session, open] = sessions().await;
+    let database = session.one("SELECT current_database()").await;
     for end in ["COMMIT", "ROLLBACK"] {
         create(&session, json!({"parallel": "all"})).await;
         push(&session, "a b").await;
         let batch = pop(&session, "batch => 2").await;
         succeed(&open, &format!("BEGIN; {}", ack(&batch[0], "completed"))).await;
-        let renew = format!("SELECT queen.renew_lease({}, 7200) IS NOT NULL", lease(&batch[0]));
-        let (renewal, _) = session.start_and_watch(&observer, &renew).await;
+        let renew = format!("SELECT queen.renew_lease({}, 7200) > now() + interval '1 hour'", lease(&batch[0]));
+        let refused = queen_tests::shared_cluster().try_psql(&database, &renew);
+        assert_eq!(String::from_utf8_lossy(&refused.stdout).trim(), "f");
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("WARNING:  the lease was not extended"),
+            "{refused:?}"
+        );
         open.run(end).await;
-        let is_extended = "SELECT g.lease_expires_at > now() + interval '1 hour'
-                             FROM queen.partitions p, queen.message_groups(p.partition_id, 1) g";
-        assert_eq!(text(renewal.result().await), session.one(is_extended).await, "{end}");
+        assert_eq!(session.one(&renew).await, "t", "{end}");
     }
 }
 

@@ -169,6 +169,10 @@ async fn half_switch(session: &Session, (parallel, has_ordered_cursor): (&str, b
         session.run(&format!("INSERT INTO queen.cursor SELECT ($${cursor}$$::queen.cursor).*")).await;
     }
     set_stored_options(session, json!({"parallel": parallel})).await;
+    if has_ordered_cursor && parallel == "none" {
+        // Pops of an ordered queue do not look for a second cursor, so the update and maintenance delete the first.
+        session.run("SELECT queen.maintain()").await;
+    }
     all.remove(1)
 }
 

@@ -227,8 +227,9 @@ async fn group_that_pops_while_parallel_is_being_turned_off_gets_each_message_on
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
     s[0].append("q", "x", &["a", "b"]).await;
     s[0].run(r#"BEGIN; SELECT queen.configure('q', '{"parallel": "none"}')"#).await;
-    let first = s[1].one("SELECT lease_id FROM queen.pop('q')").await;
+    assert_eq!(s[1].one("SELECT count(*) FROM queen.pop('q')").await, "0");
     s[0].run("COMMIT").await;
+    let first = s[1].one("SELECT lease_id FROM queen.pop('q')").await;
     let ack = format!("SELECT success FROM queen.partitions p, queen.ack(p.partition_id, 'a', lease_id => '{first}')");
     assert_eq!(s[1].one(&ack).await, "t");
     assert_eq!(s[1].one("SELECT string_agg(transaction_id, ' ') FROM queen.pop('q', batch => 9)").await, "b");

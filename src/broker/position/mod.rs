@@ -21,7 +21,6 @@ use crate::tables::{delivery, parallel_cursor, segment};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::parallel::{Received, Writer};
-use std::collections::BTreeSet;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
 pub const RECHECK: i64 = 1_000_000;
@@ -203,7 +202,7 @@ impl<'a> Consumer<'a> {
         if let Some(outlook) = self.may_share().then(parallel).flatten() {
             return outlook;
         }
-        if cursor::is_being_changed(self.tables, gid, pid) {
+        if cursor::changed_by(self.tables, gid, pid).is_some() {
             return Outlook::in_use_until(now + RECHECK);
         }
         let (after, busy_until) = match cursor::newest(self.tables, gid, pid) {
@@ -232,10 +231,13 @@ impl<'a> Consumer<'a> {
     }
 }
 
-/// Returns the groups and partitions, of both kinds, in which a lease may have messages.
-pub fn of_lease(tables: &Tables, lease: u128) -> BTreeSet<(i64, i64)> {
-    let parallel = delivery::of_lease(tables, lease).into_iter().map(|one| (one.gid, one.pid));
-    parallel.chain(cursor::of_lease(tables, lease)).collect()
+/// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
+pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
+    let mut found = cursor::of_lease(tables, lease);
+    found.extend(delivery::of_lease(tables, lease).into_iter().map(|one| (one.gid, one.pid)));
+    found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
+    found.dedup();
+    found
 }
 
 /// Returns the group that has this lease, live or expired, on the partition.

@@ -109,10 +109,13 @@ fn is_being_converted(consumer: &Consumer<'_>, newest: &Newest) -> bool {
         && parallel_cursor::committed(tables, gid, pid).is_none()
 }
 
-/// Returns the other open transaction that is replacing the ordered cursor.
-pub fn converter_of(consumer: &Consumer<'_>) -> Option<InProgress> {
-    let (gid, pid) = consumer.ids();
-    parallel_cursor::newest(consumer.tables, gid, pid).filter(|newest| is_being_converted(consumer, newest))?.other
+/// Waits for a transaction that keeps the partition from becoming parallel. Returns `false` if there is none.
+pub fn wait_for_switch(consumer: &Consumer<'_>) -> bool {
+    let ((gid, pid), option) = (consumer.ids(), Creation::ParallelOption(consumer.queue.qid));
+    if Guard::shared(option, IfLocked::Skip).is_none() {
+        return Guard::shared(option, IfLocked::Wait).is_some();
+    }
+    cursor::changed_by(consumer.tables, gid, pid).map(InProgress::wait).is_some()
 }
 
 /// Keeps `configure` from reducing the option `parallel` until the caller has written its first parallel cursor. Returns
@@ -168,7 +171,7 @@ pub(super) fn hold_back(consumer: &Consumer<'_>, offset: i64) -> bool {
     lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
     let is_free = |delivery: Delivery| delivery::lock(tables, &delivery, IfLocked::Skip) == Lock::Held;
     // An ordered pop that began before the option was turned on may still be open.
-    !cursor::is_being_changed(tables, gid, pid)
+    cursor::changed_by(tables, gid, pid).is_none()
         && taker_of(consumer, offset).is_none()
         && delivery::holding(tables, gid, pid, offset).is_none_or(is_free)
 }

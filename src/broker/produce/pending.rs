@@ -32,6 +32,15 @@ struct Pending {
     flushed: Vec<Flushed>,
 }
 
+impl Pending {
+    fn push(&mut self, push: Push<'static>, level: i32) {
+        if self.levels.last().is_none_or(|&(l, _)| l < level) {
+            self.levels.push((level, self.pushes.len()));
+        }
+        self.pushes.push(push);
+    }
+}
+
 struct Flushed {
     level: i32,
     pushes: Rc<Vec<Push<'static>>>,
@@ -69,13 +78,10 @@ pub fn add(mut push: Push<'static>, level: i32) -> Added {
         *next += 1;
         *left -= 1;
         push.id = Some(id);
-        if p.levels.last().is_none_or(|&(l, _)| l < level) {
-            p.levels.push((level, p.pushes.len()));
-        }
         if let Some(key) = explicit {
             p.explicit.insert(key, (p.appended + p.pushes.len(), id));
         }
-        p.pushes.push(push);
+        p.push(push, level);
         Added::Queued(id)
     })
 }
@@ -164,7 +170,7 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     for (push, result) in pushes.iter().zip(&mut results) {
         // After a flush, a consumer may still get the original before the commit, so check such a push again then.
         if result.duplicate && push.unique_until == Some(UniqueUntil::Started) && phase == TransactionPhase::Running {
-            add(push.clone(), level);
+            PENDING.with_borrow_mut(|p| p.push(push.clone(), level));
             result.duplicate = false;
         }
     }

@@ -5,7 +5,7 @@ use crate::broker::consume::delivery_hints;
 use crate::broker::groups::subscribe;
 use crate::broker::inspect::find_message;
 use crate::broker::position::Consumer;
-use crate::broker::position::parallel::{HeldReceived, converter_of, taker_of};
+use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch};
 use crate::broker::position::progress::State;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::row::{IfLocked, Lock};
@@ -84,7 +84,7 @@ fn find(tables: &Tables, queue: &Queue, message_id: u128) -> Result<Option<(Part
 }
 
 /// Settles the message at `offset`. Waits for a transaction that cancels or acknowledges it or one of its neighbours, but
-/// not for one that has leased it.
+/// not for one that has popped it.
 fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     let is_parallel = consumer.is_parallel();
@@ -96,33 +96,32 @@ fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
         if held.is_some_and(|held| skip_unreceived(consumer, held, offset)) {
             return Ok(CancelResult::Cancelled);
         }
-        let stored = match consumer.state_of(offset) {
+        let (stored, attempts) = match consumer.state_of(offset) {
             State::Settled => return Ok(CancelResult::Done),
-            State::Unsettled(delivery) if delivery.tid.is_some() => Some(delivery),
-            _ => None,
+            State::Unsettled(delivery) => (delivery.tid.map(|_| delivery), delivery.attempts),
+            State::Unreceived => (None, 0),
         };
         let is_popped = || {
-            let has_new_lease = |one: &Delivery| one.lease.is_some() && one.lease != stored.and_then(|old| old.lease);
-            delivery::uncommitted(tables, gid, pid).iter().any(|one| one.contains(offset) && has_new_lease(one))
+            let uncommitted = delivery::uncommitted(tables, gid, pid);
+            uncommitted.iter().any(|one| one.contains(offset) && one.attempts > attempts)
         };
         if let Some(delivery) = &stored {
-            let mut lock = delivery::lock(tables, delivery, IfLocked::Skip);
-            if lock == Lock::Busy && is_popped() {
-                return Ok(CancelResult::InOpenTransaction);
-            } else if lock == Lock::Busy {
-                lock = delivery::lock(tables, delivery, IfLocked::Wait);
-            }
+            let lock = match delivery::lock(tables, delivery, IfLocked::Skip) {
+                Lock::Busy if is_popped() => return Ok(CancelResult::InOpenTransaction),
+                Lock::Busy => delivery::lock(tables, delivery, IfLocked::Wait),
+                other => other,
+            };
             if lock == Lock::Held {
                 parallel::remove(consumer, delivery, &[offset].into());
                 let is_running = delivery.is_leased(clock::now());
                 return Ok(if is_running { CancelResult::Running } else { CancelResult::Cancelled });
             }
-        } else if is_parallel && is_popped() {
-            return Ok(CancelResult::InOpenTransaction);
-        } else if let Some(other) = is_parallel.then(|| taker_of(consumer, offset).or(converter_of(consumer))).flatten()
-        {
+        } else if let Some(other) = is_parallel.then(|| taker_of(consumer, offset)).flatten() {
+            if is_popped() {
+                return Ok(CancelResult::InOpenTransaction);
+            }
             other.wait();
-        } else if !is_held {
+        } else if !(is_held || (is_parallel && wait_for_switch(consumer))) {
             let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
             return Err(error(ErrorKind::InvalidArgument, problem).with_hint(match is_parallel {
                 true => "The partition becomes parallel when its current lease ends. Try again then.",

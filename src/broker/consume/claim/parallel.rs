@@ -7,9 +7,9 @@ use crate::broker::position::Consumer;
 use crate::broker::position::parallel::HeldReceived;
 use crate::broker::settle::last_lease::{self, LeasedFrom};
 use crate::error::Result;
-use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::{IfLocked, Lock};
+use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::segment;
 use queen_core::delivery_counts::DeliveryCounts;
@@ -181,10 +181,15 @@ impl Pop<'_, '_> {
     fn add(&mut self, found: Messages, state: &Delivery) {
         let attempts = state.attempts.saturating_add(1);
         let lease = self.request.lease(self.consumer, found.last, self.now);
+        let popped =
+            Delivery { due_at: self.now, first: found.first, last: found.last, lease: None, attempts, ..*state };
         if let Some(lease) = &lease {
             last_lease::record(lease.id, LeasedFrom::OnlyParallel);
-            let (due_at, lease, first, last) = (lease.expires_at, Some(lease.id), found.first, found.last);
-            delivery_hints::store_delivery(self.consumer, &Delivery { due_at, first, last, lease, attempts, ..*state });
+            let leased = Delivery { due_at: lease.expires_at, lease: Some(lease.id), ..popped };
+            delivery_hints::store_delivery(self.consumer, &leased);
+        } else if transaction::may_stay_open() {
+            // A cancel must tell this pop from another cancel, for which it would wait.
+            delivery::show_until_commit(self.consumer.tables, &popped);
         }
         let batch = Batch::new(self.consumer, found, lease.map(|lease| lease.id), attempts, state.failures);
         self.batches.push(Batch { deferrals: state.deferrals, ..batch });
