@@ -56,7 +56,6 @@ pub fn frame(data: &[u8]) {
         headers: read.headers,
         trace_id: read.trace_id,
         producer: read.producer,
-        enqueued_at: read.enqueued_at,
         encrypted: read.encrypted,
         by_broker: read.by_broker,
     };
@@ -67,7 +66,7 @@ pub fn frame(data: &[u8]) {
     assert_eq!(again.as_frame().transaction_id_text(), read.transaction_id_text());
     assert_eq!(again.payload, read.payload);
     assert_eq!(again.headers.as_deref(), read.headers);
-    assert_eq!((again.trace_id, again.enqueued_at), (read.trace_id, read.enqueued_at));
+    assert_eq!(again.trace_id, read.trace_id);
     assert_eq!(again.producer.as_deref(), read.producer);
     assert_eq!((again.encrypted, again.by_broker), (read.encrypted, read.by_broker));
 }

@@ -217,7 +217,6 @@ async fn decode_segment_refuses_data_that_is_too_long_uncompressed() {
         headers: None,
         trace_id: None,
         producer: None,
-        enqueued_at: None,
         encrypted: false,
         by_broker: false,
     };

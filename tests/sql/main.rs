@@ -63,12 +63,8 @@ fn has_every_sqlstate() -> Result<(), Failed> {
     let is_not_caused_by_sql = |kind| {
         matches!(
             kind,
-            // These occur over HTTP, if the library is not preloaded, before an update, or because of a defect.
-            ErrorKind::VersionMismatch
-                | ErrorKind::InvalidLease
-                | ErrorKind::NotPreloaded
-                | ErrorKind::LimitExceeded
-                | ErrorKind::Internal
+            // These occur over HTTP, before an update, or because of a defect.
+            ErrorKind::VersionMismatch | ErrorKind::LimitExceeded | ErrorKind::Internal
         )
     };
     for kind in ErrorKind::ALL {

@@ -46,14 +46,10 @@ pub enum ErrorKind {
     PartitionNotFound,
     /// A call that moves a consumer group names no target position, or more than one.
     SeekTarget,
-    /// The lease is unknown, has expired or belongs to another consumer.
-    InvalidLease,
     /// A call of `queen.nack` names a transaction id that several messages of the lease have.
     AmbiguousNack,
     /// The function cannot run inside a transaction block.
     TransactionBlock,
-    /// The library was not in `shared_preload_libraries` when PostgreSQL started.
-    NotPreloaded,
     /// The role of the caller does not have the required right.
     PermissionDenied,
     /// A request exceeds a size limit and must be split.
@@ -105,10 +101,8 @@ impl ErrorKind {
         Self::QueueNotFound,
         Self::PartitionNotFound,
         Self::SeekTarget,
-        Self::InvalidLease,
         Self::AmbiguousNack,
         Self::TransactionBlock,
-        Self::NotPreloaded,
         Self::PermissionDenied,
         Self::LimitExceeded,
         Self::PlanNotFound,
@@ -126,7 +120,7 @@ impl ErrorKind {
     ];
 
     /// Returns the SQLSTATE, the HTTP status and the verdict (a word for programs) of this kind of error. `docs/sql.md`
-    /// lists the same values for users.
+    /// lists the same values for users. QN016 and QN018 are retired, and must not get a new meaning.
     const fn codes(self) -> (&'static str, u16, &'static str) {
         match self {
             Self::InvalidName => ("QN001", 400, "invalid_name"),
@@ -147,10 +141,8 @@ impl ErrorKind {
             Self::QueueNotFound => ("QN013", 404, "queue_not_found"),
             Self::PartitionNotFound => ("QN014", 404, "partition_not_found"),
             Self::SeekTarget => ("QN015", 400, "seek_target"),
-            Self::InvalidLease => ("QN016", 409, "invalid_lease"),
             Self::AmbiguousNack => ("QN017", 409, "ambiguous_nack"),
             Self::TransactionBlock => ("25001", 400, "transaction_block"),
-            Self::NotPreloaded => ("QN018", 503, "not_preloaded"),
             Self::PermissionDenied => ("42501", 403, "permission_denied"),
             Self::LimitExceeded => ("QN019", 413, "limit_exceeded"),
             Self::PlanNotFound => ("QN020", 404, "plan_not_found"),
@@ -253,6 +245,7 @@ mod tests {
         let states: HashSet<_> = ErrorKind::ALL.iter().map(|k| k.sqlstate()).collect();
         assert_eq!(verdicts.len(), ErrorKind::ALL.len());
         assert_eq!(states.len(), ErrorKind::ALL.len());
+        assert!(!states.contains("QN016") && !states.contains("QN018"), "a retired SQLSTATE is in use");
         // `Internal` is the last kind, so its discriminant is the number of all other kinds.
         assert_eq!(ErrorKind::ALL.len(), ErrorKind::Internal as usize + 1);
     }

@@ -386,7 +386,6 @@ impl Writer<'_> {
                 headers: push.headers.as_deref().map(str::as_bytes),
                 trace_id: push.trace_id,
                 producer: push.producer.as_deref(),
-                enqueued_at: None,
                 encrypted: sealer.is_some(),
                 by_broker: push.by_broker,
             });
@@ -411,7 +410,6 @@ impl Writer<'_> {
                 headers: None,
                 trace_id: None,
                 producer: None,
-                enqueued_at: None,
                 encrypted: false,
                 by_broker: false,
             }));

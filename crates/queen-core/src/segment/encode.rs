@@ -22,9 +22,6 @@ pub struct NewFrame<'a> {
     pub trace_id: Option<u128>,
     /// Name of the producer.
     pub producer: Option<&'a str>,
-    /// Time at which the message was pushed, in microseconds since the Unix epoch, or `None` if the message id contains
-    /// this time.
-    pub enqueued_at: Option<i64>,
     /// Whether the broker has encrypted the payload.
     pub encrypted: bool,
     /// Whether the broker itself pushes the message (see [`super::Frame::by_broker`]).

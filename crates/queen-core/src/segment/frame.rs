@@ -1,12 +1,12 @@
 //! Reads and writes frames. A frame is one message inside a segment.
 //!
 //! ```text
-//! u8      flags: bit 0 transaction id, 1 trace id, 2 producer, 3 enqueue time, 4 headers,
+//! u8      flags: bit 0 transaction id, 1 trace id, 2 producer, 3 retired, 4 headers,
 //!         5 payload is encrypted, 6 pushed by the broker; bit 7 is 0
 //! [varint length + bytes  transaction id, UTF-8]     if it is missing, it is the text of the message id
 //! [16     trace id]
 //! [varint length + bytes  producer, UTF-8]
-//! [8      enqueue time, i64 microseconds since the Unix epoch]
+//! [8      retired, skipped by readers]
 //! [varint length + bytes  headers]
 //! rest    payload, at least one byte
 //! ```
@@ -21,7 +21,8 @@ use std::borrow::Cow;
 const TRANSACTION_ID: u8 = 1;
 const TRACE_ID: u8 = 1 << 1;
 const PRODUCER: u8 = 1 << 2;
-const ENQUEUED_AT: u8 = 1 << 3;
+/// Never written. Format version 1 defines it, so it must not get a new meaning.
+const RETIRED: u8 = 1 << 3;
 const HEADERS: u8 = 1 << 4;
 const ENCRYPTED: u8 = 1 << 5;
 const BY_BROKER: u8 = 1 << 6;
@@ -42,9 +43,6 @@ pub struct Frame<'a> {
     pub trace_id: Option<u128>,
     /// Name of the producer.
     pub producer: Option<&'a str>,
-    /// Time at which the message was pushed, in microseconds since the Unix epoch, or `None` if the message id contains
-    /// this time.
-    pub enqueued_at: Option<i64>,
     /// Whether the broker has encrypted the payload.
     pub encrypted: bool,
     /// Whether the broker has pushed the message itself, as a replay or a copy of a dead letter. If a producer has
@@ -70,7 +68,6 @@ impl<'a> Frame<'a> {
             headers: self.headers.map(<[u8]>::to_vec),
             trace_id: self.trace_id,
             producer: self.producer.map(str::to_owned),
-            enqueued_at: self.enqueued_at,
             encrypted: self.encrypted,
             by_broker: self.by_broker,
         }
@@ -92,8 +89,6 @@ pub struct OwnedFrame {
     pub trace_id: Option<u128>,
     /// Name of the producer.
     pub producer: Option<String>,
-    /// Time at which the message was pushed; see [`Frame::enqueued_at`].
-    pub enqueued_at: Option<i64>,
     /// Whether the broker has encrypted the payload.
     pub encrypted: bool,
     /// Whether the broker itself has pushed the message; see [`Frame::by_broker`].
@@ -110,7 +105,6 @@ impl OwnedFrame {
             headers: self.headers.as_deref(),
             trace_id: self.trace_id,
             producer: self.producer.as_deref(),
-            enqueued_at: self.enqueued_at,
             encrypted: self.encrypted,
             by_broker: self.by_broker,
         }
@@ -119,8 +113,8 @@ impl OwnedFrame {
 
 /// Returns an upper limit for the encoded length of a message in bytes.
 pub(super) fn max_encoded_length(frame: &NewFrame<'_>) -> usize {
-    // Maximum length of the fields other than texts: the flags, three varints, the trace id and the time of the push.
-    const FIXED_FIELDS: usize = 1 + 3 * 5 + 16 + 8;
+    // Maximum length of the fields other than texts: the flags, three varints and the trace id.
+    const FIXED_FIELDS: usize = 1 + 3 * 5 + 16;
     FIXED_FIELDS
         .saturating_add(frame.payload.len())
         .saturating_add(frame.transaction_id.map_or(0, str::len))
@@ -136,7 +130,6 @@ pub(super) fn write(frame: &NewFrame<'_>, transaction_id: Option<&str>, out: &mu
         bit(transaction_id.is_some(), TRANSACTION_ID)
             | bit(frame.trace_id.is_some(), TRACE_ID)
             | bit(frame.producer.is_some(), PRODUCER)
-            | bit(frame.enqueued_at.is_some(), ENQUEUED_AT)
             | bit(frame.headers.is_some(), HEADERS)
             | bit(frame.encrypted, ENCRYPTED)
             | bit(frame.by_broker, BY_BROKER),
@@ -149,9 +142,6 @@ pub(super) fn write(frame: &NewFrame<'_>, transaction_id: Option<&str>, out: &mu
     }
     if let Some(text) = frame.producer {
         write_bytes(text.as_bytes(), out);
-    }
-    if let Some(micros) = frame.enqueued_at {
-        out.extend_from_slice(&micros.to_le_bytes());
     }
     if let Some(headers) = frame.headers {
         write_bytes(headers, out);
@@ -181,7 +171,7 @@ pub fn read(id: u128, raw: &[u8]) -> Result<Frame<'_>, &'static str> {
     let transaction_id = has(TRANSACTION_ID).then(|| rest.text()).transpose()?;
     let trace_id = has(TRACE_ID).then(|| rest.array()).transpose()?;
     let producer = has(PRODUCER).then(|| rest.text()).transpose()?;
-    let enqueued_at = has(ENQUEUED_AT).then(|| rest.array()).transpose()?;
+    has(RETIRED).then(|| rest.array::<8>()).transpose()?;
     let headers = has(HEADERS).then(|| rest.bytes()).transpose()?;
     if rest.0.is_empty() {
         return Err("no payload");
@@ -193,7 +183,6 @@ pub fn read(id: u128, raw: &[u8]) -> Result<Frame<'_>, &'static str> {
         headers,
         trace_id: trace_id.map(u128::from_le_bytes),
         producer,
-        enqueued_at: enqueued_at.map(i64::from_le_bytes),
         encrypted: has(ENCRYPTED),
         by_broker: has(BY_BROKER),
     })

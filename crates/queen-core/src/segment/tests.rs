@@ -14,21 +14,10 @@ fn any_frame() -> impl Strategy<Value = OwnedFrame> {
         proptest::option::of(vec(any::<u8>(), 0..200)),
         any::<Option<u128>>(),
         text(),
-        any::<Option<i64>>(),
         any::<(bool, bool)>(),
     )
-        .prop_map(|(id, transaction_id, payload, headers, trace_id, producer, at, (encrypted, by_broker))| {
-            OwnedFrame {
-                id,
-                transaction_id,
-                payload,
-                headers,
-                trace_id,
-                producer,
-                enqueued_at: at,
-                encrypted,
-                by_broker,
-            }
+        .prop_map(|(id, transaction_id, payload, headers, trace_id, producer, (encrypted, by_broker))| {
+            OwnedFrame { id, transaction_id, payload, headers, trace_id, producer, encrypted, by_broker }
         })
 }
 
@@ -41,7 +30,6 @@ fn input(frame: &OwnedFrame) -> NewFrame<'_> {
         headers: frame.headers,
         trace_id: frame.trace_id,
         producer: frame.producer,
-        enqueued_at: frame.enqueued_at,
         encrypted: frame.encrypted,
         by_broker: frame.by_broker,
     }
@@ -62,7 +50,6 @@ fn messages(n: usize, first_id: u128) -> Vec<OwnedFrame> {
             headers: None,
             trace_id: None,
             producer: None,
-            enqueued_at: None,
             encrypted: false,
             by_broker: false,
         })
@@ -300,4 +287,11 @@ fn transaction_hash_is_never_zero() {
     assert_ne!(transaction_hash(""), 0);
     assert_eq!(transaction_hash("a"), transaction_hash("a"));
     assert_ne!(transaction_hash("a"), transaction_hash("b"));
+}
+
+#[test]
+fn the_retired_field_of_a_frame_is_skipped() {
+    let raw = [&[0b1_1000][..], &[9; 8], &[2], b"{}", b"7"].concat();
+    let frame = frame::read(1, &raw).unwrap();
+    assert_eq!((frame.headers, frame.payload), (Some(&b"{}"[..]), &b"7"[..]));
 }
