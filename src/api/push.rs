@@ -1,8 +1,8 @@
 //! SQL functions that push messages.
 
-use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
+use crate::broker::produce::message::{TransactionPhase, UniqueUntil};
 use crate::broker::produce::pending;
-use crate::broker::produce::push::{check_payload_size, push_at_commit, push_now};
+use crate::broker::produce::push::{checked, push_at_commit, push_now};
 use crate::broker::produce::timer;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::datum::Value;
@@ -13,8 +13,8 @@ use crate::pg::{clock, schedule};
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
-use queen_core::payload::DEFAULT_PARTITION;
-use queen_core::{id, names, payload};
+use queen_core::payload::{DEFAULT_PARTITION, PushItem};
+use queen_core::{id, payload};
 use std::cell::Cell;
 use std::fmt::Write;
 
@@ -109,26 +109,16 @@ fn report_missing_workers() {
 pub fn push(call: &Call, args: PushArguments<'_>) -> Result<Datum> {
     let PushArguments { queue, transaction_id, trace_id, .. } = args;
     let deliver_at = deliver_at(&args)?;
-    names::check_queue(queue)?;
     let Jsonb(payload) = args.payload.ok_or_else(|| null_payload("payload"))?;
-    let partition = args.partition.unwrap_or(DEFAULT_PARTITION);
-    names::check_partition(partition)?;
-    if let Some(transaction_id) = transaction_id {
-        names::check_transaction_id(transaction_id)?;
-    }
-    check_payload_size(payload)?;
-    let headers = args.headers.map(|Jsonb(headers)| headers);
-    if headers.is_some_and(|headers| !headers.starts_with('{')) {
-        return Err(error(ErrorKind::InvalidPayload, "headers must be a JSON object"));
-    }
-    let push = Push {
+    let item = PushItem {
         transaction_id: transaction_id.map(Into::into),
-        unique_until: unique_until(&args)?,
         trace_id,
-        headers: headers.map(Into::into),
-        ..Push::new(settings::tenant()?, queue, partition, payload)
+        headers: args.headers.map(|Jsonb(headers)| headers),
+        ..PushItem::new(queue, args.partition.unwrap_or(DEFAULT_PARTITION), payload)
     };
     let tables = Tables::default();
+    let mut push = checked(&tables, settings::tenant()?, item, Interface::Sql)?;
+    push.unique_until = unique_until(&args)?;
     let (message_id, original, status) = match deliver_at {
         Some(time) => {
             let scheduled = timer::schedule(&tables, &push, args.timer_key, time)?;
@@ -156,9 +146,7 @@ arguments! {
 
 pub fn push_many(call: &Call, args: PushManyArguments<'_>) -> Result<Datum> {
     let PushManyArguments { queue, payloads, .. } = args;
-    names::check_queue(queue)?;
     let partition = args.partition.unwrap_or(DEFAULT_PARTITION);
-    names::check_partition(partition)?;
     let transaction_ids = args.transaction_ids.unwrap_or_else(|| vec![None; payloads.len()]);
     if transaction_ids.len() != payloads.len() {
         return Err(error(
@@ -174,12 +162,9 @@ pub fn push_many(call: &Call, args: PushManyArguments<'_>) -> Result<Datum> {
     let mut rows = call.rows();
     for (n, (payload, transaction_id)) in payloads.into_iter().zip(transaction_ids).enumerate() {
         let Jsonb(payload) = payload.ok_or_else(|| null_payload(&format!("payloads[{}]", n + 1)))?;
-        check_payload_size(payload)?;
-        if let Some(transaction_id) = transaction_id {
-            names::check_transaction_id(transaction_id)?;
-        }
-        let push = Push::new(tenant, queue, partition, payload);
-        let pushed = push_at_commit(&tables, Push { transaction_id: transaction_id.map(Into::into), ..push })?;
+        let item =
+            PushItem { transaction_id: transaction_id.map(Into::into), ..PushItem::new(queue, partition, payload) };
+        let pushed = push_at_commit(&tables, checked(&tables, tenant, item, Interface::Sql)?)?;
         let mut buffer = [0; 36];
         let transaction_id = transaction_id.unwrap_or_else(|| id::write(pushed.message_id, &mut buffer));
         rows.put(&columns(n, pushed.message_id, transaction_id, queue, pushed.original, status(pushed.duplicate)));

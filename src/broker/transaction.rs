@@ -2,7 +2,7 @@
 //! effect.
 
 use crate::broker::produce::append::append;
-use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::push;
 use crate::broker::produce::timer::{self, Applied};
 use crate::broker::settle::ack_batch::settle_all;
@@ -14,7 +14,7 @@ use crate::tables::subscription::{self, QUEUE_MODE};
 use crate::tables::{cursor, partition};
 use queen_core::ack::{Status, UNRESOLVABLE};
 use queen_core::options::Interface;
-use queen_core::payload::{AckItem, Operation, TransactionRequest};
+use queen_core::payload::{AckItem, Operation, PushItem, TransactionRequest};
 use queen_core::{id, names};
 use std::collections::{BTreeMap, HashSet};
 
@@ -77,8 +77,8 @@ fn run_operations(
     for (position, operation) in request.operations.into_iter().enumerate() {
         match operation {
             Operation::Push(item) => {
-                let producer = producer.map(Into::into);
-                pushes.push(Push { producer, ..push::checked(&tables, tenant, item, interface)? });
+                let item = PushItem { producer: producer.map(Into::into), ..item };
+                pushes.push(push::checked(&tables, tenant, item, interface)?);
                 push_positions.push(position);
             }
             Operation::Ack { mut item, consumer_group } => {

@@ -7,7 +7,7 @@ use crate::broker::produce::encryption;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil};
 use crate::broker::produce::pending::{self, Added};
 use crate::broker::produce::unique::{self, Caller};
-use crate::error::{Error, ErrorKind, Result, error};
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::pg::transaction::nest_level;
@@ -26,8 +26,8 @@ pub struct Deferred {
     pub original: Option<(u128, i64)>,
 }
 
-/// Checks a push, and keeps it in memory until the transaction commits. Returns an error if the queue's encryption key
-/// is missing, or if the message's deadline is invalid, because the commit would otherwise fail.
+/// Keeps a push in memory until the transaction commits. Returns an error if the queue's encryption key
+/// is missing, because the commit would otherwise fail.
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
         Some(_) => queue::find(tables, push.tenant, &push.queue)?,
@@ -38,9 +38,6 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     };
     if let Some(queue) = queue {
         encryption::sealer(&queue.name, &queue.options)?;
-        if queue.options.deadlines {
-            check_deadline(push.headers.as_deref())?;
-        }
         let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
         if let Some(transaction_id) = push.transaction_id.as_deref()
             && (window > 0 || push.unique_until.is_some())
@@ -88,7 +85,7 @@ pub fn push_now<'a>(
     Ok(pushes.into_iter().zip(results).collect())
 }
 
-/// Validates one message of a push request, and converts it to a [`Push`].
+/// Validates a client's message, and converts it to a [`Push`]. Every way to push or schedule a message begins here.
 pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface: Interface) -> Result<Push<'a>> {
     names::check_queue(&item.queue)?;
     names::check_partition(&item.partition)?;
@@ -98,14 +95,16 @@ pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface:
     if let Some(producer) = &item.producer {
         names::check_producer(producer)?;
     }
-    check_payload_size(item.payload)?;
-    if let Err(e) = check_deadline(item.headers) {
-        // An invalid deadline in the headers of a message is an error only if the queue has the option `deadlines`.
-        // Check whether the queue enforces deadlines only after finding a message with an invalid one, because such
-        // messages are rare.
-        let queue = queue::find_recent(tables, tenant, &item.queue)?;
-        if queue.is_some_and(|queue| queue.options.deadlines) {
-            return Err(e);
+    check_size("payload", item.payload)?;
+    if let Some(headers) = item.headers {
+        if !headers.starts_with('{') {
+            return Err(error(ErrorKind::InvalidPayload, "headers must be a JSON object"));
+        }
+        // Invalid deadlines are rare, so only they need the queue's options.
+        if let Err(e) = deadline::from_headers(headers.as_bytes())
+            && queue::find(tables, tenant, &item.queue)?.is_some_and(|queue| queue.options.deadlines)
+        {
+            return Err(e.into());
         }
     }
     Ok(Push {
@@ -118,10 +117,6 @@ pub fn checked<'a>(tables: &Tables, tenant: u128, item: PushItem<'a>, interface:
     })
 }
 
-pub fn check_payload_size(payload: &str) -> Result<()> {
-    check_size("payload", payload)
-}
-
 /// Returns an error if `json` exceeds the size limit of payloads. `name` is what the error text calls the value, for
 /// example "payload".
 pub fn check_size(name: &str, json: &str) -> Result<()> {
@@ -131,12 +126,4 @@ pub fn check_size(name: &str, json: &str) -> Result<()> {
         return Err(error(ErrorKind::PayloadTooLarge, message));
     }
     Ok(())
-}
-
-/// Returns an error if a message's headers contain an invalid deadline for its delivery.
-pub fn check_deadline(headers: Option<&str>) -> Result<()> {
-    match headers.map(|headers| deadline::from_headers(headers.as_bytes())) {
-        Some(Err(e)) => Err(Error::from(e)),
-        _ => Ok(()),
-    }
 }

@@ -9,7 +9,7 @@ use crate::broker::produce::append::append;
 use crate::broker::produce::encryption::{self, Opener};
 use crate::broker::produce::message::{Push, TransactionPhase, new_message_id_at};
 use crate::broker::produce::pending::count_duplicates;
-use crate::broker::produce::push::check_deadline;
+use crate::broker::produce::push::checked;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::lock_timeout::with_lock_timeout;
@@ -22,7 +22,7 @@ use crate::tables::hold;
 use crate::tables::queue;
 use crate::tables::timer::{self, NewTimer, Timer};
 use queen_core::options::Interface;
-use queen_core::payload::TimerOperation;
+use queen_core::payload::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
 use queen_core::{id, names};
 use std::cell::Cell;
@@ -62,11 +62,11 @@ pub struct Scheduled {
 }
 
 /// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message
-/// id. If `deliver_at` is in the past, the message is due now. The caller must validate the argument `push`.
+/// id. If `deliver_at` is in the past, the message is due now.
 ///
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
-/// encryption key is missing, or if `key` or the message's deadline is invalid.
+/// encryption key is missing, or if `key` is invalid.
 pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at: i64) -> Result<Scheduled> {
     if let Some(key) = key {
         names::check_timer_key(key)?;
@@ -80,9 +80,6 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     }
     let mut sealed = None;
     if let Some(queue) = queue::find(tables, push.tenant, &push.queue)? {
-        if queue.options.deadlines {
-            check_deadline(push.headers.as_deref())?;
-        }
         if let Some(ring) = encryption::sealer(&queue.name, &queue.options)? {
             sealed = Some(ring.encrypt(push.payload.as_bytes())?);
         }
@@ -160,11 +157,6 @@ fn apply_one(
     interface: Interface,
 ) -> Result<Applied> {
     let TimerOperation { queue, key, transaction_id, message } = operation;
-    names::check_queue(&queue)?;
-    names::check_timer_key(&key)?;
-    if let Some(transaction_id) = &transaction_id {
-        names::check_transaction_id(transaction_id)?;
-    }
     let mut applied = Applied {
         queue: queue.to_string(),
         key: key.to_string(),
@@ -174,19 +166,23 @@ fn apply_one(
     };
     match message {
         Some(message) => {
-            names::check_partition(&message.partition)?;
-            let push = Push {
+            let item = PushItem {
                 transaction_id,
                 producer: producer.map(Into::into),
-                interface,
-                ..Push::new(tenant, queue, message.partition, &message.payload)
+                ..PushItem::new(queue, message.partition, &message.payload)
             };
+            let push = checked(tables, tenant, item, interface)?;
             let deliver_at = clock::now().saturating_add(message.delay);
             let scheduled = schedule(tables, &push, Some(&key), deliver_at)?;
             applied.existed = scheduled.replaced;
             applied.scheduled = Some(scheduled);
         }
         None => {
+            names::check_queue(&queue)?;
+            names::check_timer_key(&key)?;
+            if let Some(transaction_id) = &transaction_id {
+                names::check_transaction_id(transaction_id)?;
+            }
             if let Some(of_timer) = timer::delete(tenant, &queue, &key, None) {
                 applied.existed = true;
                 applied.transaction_id = Some(of_timer);

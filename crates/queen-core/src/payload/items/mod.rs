@@ -26,6 +26,14 @@ pub struct PushItem<'a> {
     pub producer: Option<Cow<'a, str>>,
 }
 
+impl<'a> PushItem<'a> {
+    /// Creates a message without any of the optional fields.
+    pub fn new(queue: impl Into<Cow<'a, str>>, partition: impl Into<Cow<'a, str>>, payload: &'a str) -> Self {
+        let (queue, partition) = (queue.into(), partition.into());
+        Self { queue, partition, payload, transaction_id: None, trace_id: None, headers: None, producer: None }
+    }
+}
+
 const KEYS: [&str; 7] = ["queue", "payload", "partition", "transactionId", "traceId", "headers", "producer"];
 /// Position of the key `producer` in [`KEYS`].
 const PRODUCER: usize = 6;
