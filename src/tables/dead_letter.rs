@@ -96,6 +96,37 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
     new
 }
 
+/// Makes the group's discarded dead letter of this message pending again, with the failure of `r`. Returns its id, or
+/// `None` if it is not discarded.
+pub fn reopen(r: &Record) -> Option<u128> {
+    let statement = "WITH reopened AS ( \
+            UPDATE queen.dead_letter_record SET status = 'pending', error = $5, reason = $6, retry_count = $7, \
+                   first_failed_at = $8, failed_at = $9, failure_class = $10, error_code = $11, fingerprint = $12, \
+                   attempts = $13, retry_policy = $14, kind = $15 \
+             WHERE partition_id = $1 AND transaction_hash = $2 AND at_offset = $3 AND consumer_group = $4 \
+               AND status = 'discarded' RETURNING tenant, id, queue, consumer_group) \
+         INSERT INTO queen.dlq_event (tenant, actor, action, dlq_id, queue, consumer_group, detail) \
+         SELECT tenant, 'queen', 'reopened', id, queue, consumer_group, '{}' FROM reopened RETURNING dlq_id";
+    let args = [
+        uuid(r.partition_id).into(),
+        (transaction_hash(&r.transaction_id) as i64).into(),
+        r.offset.into(),
+        r.group.as_str().into(),
+        r.error.as_deref().into(),
+        r.reason.as_str().into(),
+        r.retry_count.into(),
+        spi::time(r.first_failed_at),
+        spi::time(r.failed_at),
+        r.class.as_str().into(),
+        r.code.as_str().into(),
+        r.fingerprint.as_str().into(),
+        r.attempts.into(),
+        r.retry_policy.as_str().into(),
+        uuid(kind(r)).into(),
+    ];
+    spi::query("reopening a dead letter", statement, &args, |row| spi::read_id(&row[1])).pop()?
+}
+
 /// The cause of a dead letter, with which [`count_cause`] finds similar dead letters of the same consumer group.
 pub struct Cause {
     pub id: u128,

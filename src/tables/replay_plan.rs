@@ -75,7 +75,8 @@ pub fn next_at(tenant: Option<u128>) -> Option<i64> {
 }
 
 /// Returns the id of an approved plan to replay this dead letter into the given queue and partition, or `None` if there
-/// is no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload.
+/// is no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload. A plan that is
+/// paused, or waits after its canary, approves nothing.
 pub fn find_approval(
     dlq_id: u128,
     to_queue: Option<&str>,
@@ -85,7 +86,7 @@ pub fn find_approval(
     let statement = "SELECT p.plan_id FROM queen.dead_letter_record r JOIN queen.replay_item i ON i.dlq_id = r.id \
            JOIN queen.replay_plan p ON p.plan_id = i.plan_id \
           WHERE r.id = $1 AND r.status = 'approved' AND p.approved_at IS NOT NULL AND p.expires_at > clock_timestamp() \
-            AND p.state IN ('approved', 'running', 'paused', 'canary_done') \
+            AND p.state IN ('approved', 'running') \
             AND coalesce(p.to_queue, r.queue) = coalesce($2, r.queue) \
             AND coalesce(p.to_partition, r.partition) = coalesce($3, r.partition) \
             AND p.repair_hash IS NOT DISTINCT FROM $4 ORDER BY p.planned_at LIMIT 1";

@@ -104,7 +104,7 @@ fn find(tables: &Tables, pid: i64, offset: i64) -> Result<Found> {
     Ok(Found { frame, stored_at: head.created_at })
 }
 
-/// Creates the dead letter of a message for a consumer group, unless it already exists. The caller has locked the
+/// Creates the dead letter of a message for a consumer group, or reopens a discarded one. The caller has locked the
 /// group's cursor. Counts the dead letter towards the queue option `autoPauseCount`, which pauses a group after too
 /// many failures. A caller that has already read the message passes it as the argument `found`. Returns the error
 /// `CorruptSegment` if the message was deleted or is damaged.
@@ -140,7 +140,7 @@ pub fn file(
     let traceparent = read.as_ref().and_then(|headers| headers.get(headers::TRACEPARENT)).map(mask_header);
     let transaction_id = frame.transaction_id_text();
     let by_broker = is_by_broker(queue.tenant, &frame, &transaction_id, found.stored_at);
-    let record = Record {
+    let mut record = Record {
         id: new_message_ids(failure.now, 1),
         tenant: queue.tenant,
         qid: queue.qid,
@@ -174,7 +174,8 @@ pub fn file(
         reason,
     };
     if !dead_letter::file(tables, &record) {
-        return Ok(());
+        let Some(id) = dead_letter::reopen(&record) else { return Ok(()) };
+        record.id = id;
     }
     // Do not copy a failed message to a dead letter queue if the broker created it as such a copy. Recognise the
     // broker's copies of dead letters by the flag `by_broker`, because any producer can choose a `transaction_id` that

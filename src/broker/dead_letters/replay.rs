@@ -93,7 +93,7 @@ impl Replayed {
 }
 
 /// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The dead letter
-/// must be in an approved, unexpired and unfinished replay plan with this replay's destination and payload. Returns
+/// must be in an approved or running replay plan with this replay's destination and payload. Returns
 /// `ApprovalRequired` if the queue requires an approval, and this replay has none.
 fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
     let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
@@ -104,7 +104,11 @@ fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaire
         return Ok(());
     }
     let (replayed, hint) = match repaired {
-        None => ("replayed", "Make a replay plan with queen.dlq_plan, and let another person approve it."),
+        None => (
+            "replayed",
+            "Make a replay plan with queen.dlq_plan, and let another person approve it. If an approved plan is paused \
+             or waits after its canary, continue that plan.",
+        ),
         Some(_) => (
             "repaired with this payload",
             "Make a replay plan with queen.dlq_plan(..., repair => payload), and let another person approve it.",
