@@ -185,7 +185,9 @@ fn work_for_pop(database: Datum, work: fn(&str)) {
 /// Runs a short step of maintenance, and replays one batch of dead letters. Returns the time until the next step of
 /// maintenance or the next replay of dead letters is due.
 fn work() -> Duration {
-    let maintenance = maintenance::step();
+    // `COMMIT PREPARED` wakes no worker. Ask before the work, so that a commit in between is not missed.
+    let longest = if worker::has_prepared_transactions() { IDLE } else { schedule::LONGEST };
+    let maintenance = maintenance::step().min(longest);
     let replays = plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));
     replays.map_or(maintenance, |wait| wait.min(maintenance))
 }

@@ -16,7 +16,8 @@
 --         without the right to set queen.tenant).
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
--- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed.
+-- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
+--        waits 50 ms for a lock is undone, and tried again later.
 CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_replays';

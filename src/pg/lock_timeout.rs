@@ -5,6 +5,9 @@ use pgrx::pg_sys;
 use std::ffi::c_int;
 use std::time::Duration;
 
+/// How long timers and replays wait for a lock before they are postponed, so that they do not delay each other.
+pub const BACKGROUND_WORK: Duration = Duration::from_millis(50);
+
 /// A guard that restores the session's previous `lock_timeout` when it is dropped, even after an error.
 struct Restore(c_int);
 

@@ -320,6 +320,10 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
                 s.wake.clear();
                 append_offers::finish(&s.written, false);
                 append_offers::wake_next(&s.partitions);
+                // `COMMIT PREPARED` runs no callback, so the worker is told now, and watches for it.
+                if event == XACT_EVENT_PREPARE && s.worker_due_at.is_some() {
+                    schedule::committed(s.worker_due_at);
+                }
             });
             end(callbacks);
         }

@@ -113,6 +113,12 @@ pub fn has_extension() -> bool {
             .unwrap_or(false)
 }
 
+/// Returns whether a transaction of this database is prepared for a two-phase commit.
+pub fn has_prepared_transactions() -> bool {
+    let statement = "SELECT FROM pg_prepared_xacts WHERE database = current_database() LIMIT 1";
+    !super::spi::select("looking for prepared transactions", statement, &[], |_| Ok(())).is_empty()
+}
+
 /// Lets the background worker sleep, and ends its process if the worker was terminated during the sleep.
 pub fn sleep(wait: Duration) {
     wait_latch(i64::try_from(wait.as_millis()).unwrap_or(i64::MAX).max(1));

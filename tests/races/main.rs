@@ -18,6 +18,7 @@ mod first_contact;
 mod hints;
 mod initial_scan;
 mod last_message;
+mod late_timers;
 mod lock_order;
 mod many_producers;
 mod next;

@@ -3,6 +3,7 @@
 
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::lock_timeout::{BACKGROUND_WORK, with_lock_timeout};
 use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::{clock, transaction};
 use crate::settings;
@@ -13,9 +14,12 @@ use queen_core::id;
 use queen_core::redact::payload_hash;
 use queen_core::replay_plan::{Plan, State, Step, is_temporary};
 use serde_json::{Value, json};
+use std::convert::Infallible;
 
 /// Time to wait before retrying a replay plan that another session has locked, in milliseconds.
 const LOCKED_RETRY_MS: i64 = 20;
+/// Pause of a plan whose batch did not get a lock in time, in microseconds.
+const BLOCKED_PAUSE: i64 = 250_000;
 
 /// Applies a step, such as approving or pausing, to a replay plan. Returns the new status of the replay plan. Returns
 /// `PlanNotFound` if the replay plan does not exist, or another error if its status does not allow `step`.
@@ -91,13 +95,29 @@ pub fn run_due_plan(tenant: Option<u128>) -> Batch {
     if hold::begin_work().is_err() {
         return Batch { handled: 0, wait_ms: None };
     }
-    end_expired_plans(tenant);
+    unless_blocked(|| end_expired_plans(tenant));
     let due = replay_plan::lock_due(tenant, clock::now());
     let shortest_wait = if due.is_some() { 0 } else { LOCKED_RETRY_MS };
-    let handled = due.map_or(0, run_batch);
+    let handled = due.map_or(0, |mut plan| {
+        unless_blocked(|| run_batch(plan.clone())).unwrap_or_else(|| {
+            plan.pace.next_at = clock::now() + BLOCKED_PAUSE;
+            replay_plan::save_progress(&plan);
+            0
+        })
+    });
     // Round up to whole milliseconds, so that the caller does not wake before the next batch is due.
     let wait_ms = replay_plan::next_at(tenant).map(|at| ((at - clock::now() + 999) / 1000).max(shortest_wait));
     Batch { handled, wait_ms }
+}
+
+/// Runs `work`, or undoes it and returns `None` if it does not get a lock in time. Timers and other plans wait for the
+/// same session.
+fn unless_blocked<T>(work: impl FnOnce() -> T) -> Option<T> {
+    match attempt(|| Ok::<_, Infallible>(with_lock_timeout(BACKGROUND_WORK, work))) {
+        Ok(done) => Some(done),
+        Err(Failure::Raised { sqlstate, .. }) if sqlstate == "55P03" => None,
+        Err(Failure::Raised { cause, .. }) => cause.rethrow(),
+    }
 }
 
 /// Ends the expired replay plans of a tenant, or of all tenants if `tenant` is `None`.

@@ -12,7 +12,7 @@ use crate::broker::produce::pending::count_duplicates;
 use crate::broker::produce::push::checked;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, lock};
-use crate::pg::lock_timeout::with_lock_timeout;
+use crate::pg::lock_timeout::{BACKGROUND_WORK, with_lock_timeout};
 use crate::pg::row::IfLocked;
 use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::table::Tables;
@@ -32,8 +32,6 @@ use std::time::Duration;
 const MAX_BATCH: usize = 1000;
 /// Maximum total payload size of the scheduled messages that one transaction appends to their queues, in bytes.
 const MAX_BATCH_BYTES: i64 = 4 << 20;
-/// Maximum time to wait for a partition's lock before postponing its scheduled messages.
-const PARTITION_WAIT: Duration = Duration::from_millis(50);
 /// Maximum time until the next search for scheduled messages that are due.
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum time until the next search for due messages, if other sessions have locked all of them.
@@ -257,7 +255,7 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
         let opener = Opener::new();
         let pushes = timers.iter().map(|timer| as_push(timer, &opener)).collect::<Result<Vec<_>>>()?;
         let tables = Tables::default();
-        let results = with_lock_timeout(PARTITION_WAIT, || append(&tables, &pushes, TransactionPhase::Running))?;
+        let results = with_lock_timeout(BACKGROUND_WORK, || append(&tables, &pushes, TransactionPhase::Running))?;
         count_duplicates(&tables, &pushes, &results)?;
         timer::delete_locked(timers);
         Ok::<_, crate::error::Error>(())
