@@ -40,6 +40,8 @@ CREATE TABLE queen.partition (
     CONSTRAINT partition_partition_id_key UNIQUE (partition_id)
 ) USING heap;
 CREATE INDEX partition_qid_pid_idx ON queen.partition (qid, pid);
+-- A message id contains this hash of its partition's name.
+CREATE INDEX partition_tag_idx ON queen.partition (qid, (pg_catalog.hashtext(name)::bigint & 65535));
 
 -- Stored messages. A row contains the messages with the offsets base to base + frames - 1. Rows with a higher base have
 -- a later created_at.
@@ -391,6 +393,7 @@ CREATE TABLE queen.timer (
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
 CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
+CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
 
 -- The progress of automatic maintenance. The table has one row, which a dump does not contain.
 CREATE TABLE queen.maintenance_progress (

@@ -9,6 +9,8 @@
 --
 -- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
 --
+-- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
+--
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned.

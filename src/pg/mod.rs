@@ -11,6 +11,7 @@ pub mod extension_version;
 pub mod function_arguments;
 pub mod function_call;
 pub mod guc;
+pub mod hash;
 pub mod index_scan;
 pub mod invalidation;
 pub mod json_path;

@@ -11,11 +11,11 @@ pub struct Layout {
     pub columns: usize,
     pub indexes: &'static [&'static CStr],
     /// Cached oids of the table and its indexes, each 0 until it has been looked up in the catalog.
-    oids: [AtomicU32; 5],
+    oids: [AtomicU32; 6],
 }
 
 const fn layout(name: &'static CStr, columns: usize, indexes: &'static [&'static CStr]) -> Layout {
-    Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 5] }
+    Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
 pub static LAYOUTS: [Layout; 14] = [
@@ -23,7 +23,13 @@ pub static LAYOUTS: [Layout; 14] = [
     layout(
         c"partition",
         5,
-        &[c"partition_qid_name_key", c"partition_pkey", c"partition_partition_id_key", c"partition_qid_pid_idx"],
+        &[
+            c"partition_qid_name_key",
+            c"partition_pkey",
+            c"partition_partition_id_key",
+            c"partition_qid_pid_idx",
+            c"partition_tag_idx",
+        ],
     ),
     layout(c"segment", 5, &[c"segment_pkey"]),
     layout(c"trimmed", 2, &[c"trimmed_pid_upto_idx"]),

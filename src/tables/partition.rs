@@ -2,6 +2,7 @@
 
 use crate::pg::advisory_lock::{Creation, lock, share, unlock};
 use crate::pg::datum::Value;
+use crate::pg::hash::hashtext;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::Tables;
@@ -9,7 +10,8 @@ use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use crate::tables::{queue, segment, transaction_id};
-use queen_core::id::partition_id;
+use queen_core::id::{PartitionTag, partition_id};
+use queen_core::payload::DEFAULT_PARTITION;
 
 #[derive(Clone)]
 pub struct Partition {
@@ -36,6 +38,20 @@ pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Partition> {
     let table = tables.partition().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(qid)), eq(2, Value::Text(name))], Visibility::CommittedNow);
     scan.forward().map(|row| from_row(&row))
+}
+
+/// Returns the tag of the partition's message ids. The index `partition_tag_idx` has the same hash.
+pub fn tag(name: &str) -> PartitionTag {
+    if name == DEFAULT_PARTITION { PartitionTag::Default } else { PartitionTag::Hash(hashtext(name) as u16) }
+}
+
+/// Returns the partitions of a queue whose message ids have this tag.
+pub fn with_tag(tables: &Tables, qid: i64, tag: PartitionTag) -> Vec<Partition> {
+    let PartitionTag::Hash(hash) = tag else { return Vec::from_iter(find(tables, qid, DEFAULT_PARTITION)) };
+    let table = tables.partition().borrow();
+    let keys = [eq(1, Value::Int8(qid)), eq(2, Value::Int8(i64::from(hash)))];
+    let mut scan = table.scan(4, &keys, Visibility::CommittedNow);
+    std::iter::from_fn(|| scan.forward().map(|row| from_row(&row))).collect()
 }
 
 pub fn by_pid(tables: &Tables, pid: i64) -> Option<Partition> {

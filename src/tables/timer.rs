@@ -1,11 +1,9 @@
 //! Stores timers. A timer is a row with a scheduled message, which queen pushes to its queue at a later time. The
 //! module `broker/produce/timer.rs` validates a timer's key, delivery time and payload before it calls this module.
 
-use crate::pg::clock;
 use crate::pg::spi::{self, Prepared, uuid};
 use pgrx::datum::Uuid;
 use pgrx::spi::SpiHeapTupleData;
-use queen_core::id;
 use queen_core::options::Interface;
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
@@ -130,18 +128,12 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
-/// Deletes the scheduled message with this id. Searches only the timers that are due at most `postponed_by`
-/// microseconds after the original delivery time, which the message id encodes. Returns `false` if no message was
-/// deleted. If a running transaction has changed or deleted the scheduled message, waits until that transaction ends.
-pub fn delete_message(tenant: u128, queue: &str, message_id: u128, postponed_by: i64) -> bool {
-    let Some(time) = id::unix_micros(message_id).map(clock::from_unix) else { return false };
-    let statement =
-        "DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 AND message_id = $3 AND due_at BETWEEN $4 AND $5";
-    // Widen the searched range of due times by a millisecond at both ends, because the timestamp that is encoded in a
-    // message id may be rounded to milliseconds.
-    let (from, to) = (spi::time(time - 1000), spi::time(time.saturating_add(postponed_by).saturating_add(1000)));
-    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into(), from, to];
-    spi::execute("deleting a timer", statement, &values) > 0
+/// Deletes the scheduled message with this id, and returns whether there was one. If a running transaction has changed
+/// or deleted it, waits until that transaction ends.
+pub fn delete_message(tenant: u128, queue: &str, message_id: u128) -> bool {
+    // `IS NOT DISTINCT FROM` keeps the planner from reading all timers of the queue through the primary key.
+    let statement = "DELETE FROM queen.timer WHERE message_id = $3 AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2)";
+    spi::execute("deleting a timer", statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
 }
 
 /// Deletes all scheduled messages of a queue. Returns whether the queue had any scheduled messages.

@@ -2,6 +2,7 @@
 // `json!` needs more than the default limit for an object with all queue options.
 #![recursion_limit = "256"]
 
+mod cancel_by_id;
 mod dlq_reopen_and_stop;
 mod push_checks;
 mod support;

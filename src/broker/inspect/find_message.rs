@@ -4,8 +4,9 @@
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
+use crate::tables::partition::{self, Partition};
 use crate::tables::{segment, transaction_id};
-use queen_core::id;
+use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
 
 /// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
@@ -32,9 +33,21 @@ pub fn find(tables: &Tables, pid: i64, wanted: &str) -> Result<Vec<Found>> {
     search(tables, pid, wanted, |frame| frame.transaction_id_text() == wanted)
 }
 
-/// Returns the message with the id `message_id`, or `None` if the partition does not contain it.
-pub fn by_id(tables: &Tables, pid: i64, message_id: u128) -> Result<Option<Found>> {
-    Ok(search(tables, pid, &id::format(message_id), |frame| frame.id == message_id)?.pop())
+/// Returns the partition and offset of the queue's message with this id. Only for an id without a tag, as releases up
+/// to 0.1.0 have stored them, does it try every partition.
+pub fn in_queue(tables: &Tables, qid: i64, message_id: u128) -> Result<Option<(Partition, i64)>> {
+    let partitions: Box<dyn Iterator<Item = Partition>> = match PartitionTag::of(message_id) {
+        _ if id::unix_micros(message_id).is_none() => return Ok(None),
+        Some(tag) => Box::new(partition::with_tag(tables, qid, tag).into_iter()),
+        None => Box::new(partition::all(tables, qid)),
+    };
+    let wanted = id::format(message_id);
+    for partition in partitions {
+        if let Some(found) = search(tables, partition.pid, &wanted, |frame| frame.id == message_id)?.pop() {
+            return Ok(Some((partition, found.offset)));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the partition's messages that have the given transaction id or message id, in order of offsets.

@@ -5,7 +5,7 @@ use crate::broker::consume::delivery_hints::{self, Appended};
 use crate::broker::inspect::find_message;
 use crate::broker::position::Consumer;
 use crate::broker::produce::encryption;
-use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids};
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
 use crate::broker::produce::unique::{self, Caller};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::append_offers::{self, Offer};
@@ -364,7 +364,8 @@ impl Writer<'_> {
     ) -> Result<i64> {
         let Writer { tables, pushes, partition, sealer, phase, is_only_partition, .. } = *self;
         let without_id = fresh.iter().filter(|&&i| pushes[i].id.is_none()).count();
-        let mut next_id = if without_id > 0 { new_message_ids(created_at, without_id as u64) } else { 0 };
+        let mut next_id =
+            if without_id > 0 { new_message_ids_in(&partition.name, created_at, without_id as u64) } else { 0 };
         let mut sealed = Vec::new();
         if let Some(ring) = sealer {
             for &i in fresh {

@@ -1,6 +1,7 @@
 //! A pushed message, and the result of its push.
 
 use crate::pg::clock;
+use crate::tables::partition;
 use queen_core::id::IdGenerator;
 use queen_core::options::Interface;
 use std::borrow::Cow;
@@ -16,12 +17,9 @@ pub fn new_message_ids(at: i64, n: u64) -> u128 {
     IDS.with_borrow_mut(|ids| ids.reserve(clock::to_unix(at), n))
 }
 
-/// Returns the id for a scheduled message that will be stored at the time `at`. The id embeds the scheduled time,
-/// because a lookup by message id searches the messages stored around the time in the id.
-pub fn new_message_id_at(at: i64) -> u128 {
-    // Do not create a scheduled message's id with the session's generator: it never goes backwards, so all its later
-    // ids would embed the future delivery time, too.
-    IdGenerator::new().reserve(clock::to_unix(at), 1)
+/// Reserves ids like [`new_message_ids`], which also tell the partition of their messages.
+pub fn new_message_ids_in(partition: &str, at: i64, n: u64) -> u128 {
+    IDS.with_borrow_mut(|ids| ids.reserve_tagged(clock::to_unix(at), n, partition::tag(partition)))
 }
 
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 //! partitions, and write nothing if the transaction rolls back.
 
 use crate::broker::produce::append::{append, forget_first_offsets};
-use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids};
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
@@ -72,7 +72,7 @@ pub fn add(mut push: Push<'static>, level: i32) -> Added {
         }
         let (next, left) = p.reserved.entry(to).or_default();
         if *left == 0 {
-            (*next, *left) = (new_message_ids(clock::now(), RESERVED_IDS), RESERVED_IDS);
+            (*next, *left) = (new_message_ids_in(&push.partition, clock::now(), RESERVED_IDS), RESERVED_IDS);
         }
         let id = *next;
         *next += 1;
@@ -88,6 +88,12 @@ pub fn add(mut push: Push<'static>, level: i32) -> Added {
 
 pub fn is_empty() -> bool {
     PENDING.with_borrow(|p| p.pushes.is_empty())
+}
+
+/// Returns whether this transaction has pushed the message, and has not stored it yet.
+pub fn contains(tenant: u128, queue: &str, message_id: u128) -> bool {
+    let is_it = |push: &Push<'_>| push.id == Some(message_id) && push.tenant == tenant && push.queue == queue;
+    PENDING.with_borrow(|p| p.pushes.iter().any(is_it))
 }
 
 /// After the release of a savepoint, treats its pushes like those of the enclosing transaction or savepoint.

@@ -7,7 +7,7 @@
 
 use crate::broker::produce::append::append;
 use crate::broker::produce::encryption::{self, Opener};
-use crate::broker::produce::message::{Push, TransactionPhase, new_message_id_at};
+use crate::broker::produce::message::{Push, TransactionPhase};
 use crate::broker::produce::pending::count_duplicates;
 use crate::broker::produce::push::checked;
 use crate::error::{ErrorKind, Result, error};
@@ -19,8 +19,8 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::hold;
-use crate::tables::queue;
 use crate::tables::timer::{self, NewTimer, Timer};
+use crate::tables::{partition, queue};
 use queen_core::options::Interface;
 use queen_core::payload::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
@@ -82,7 +82,7 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
             sealed = Some(ring.encrypt(push.payload.as_bytes())?);
         }
     }
-    let message_id = new_message_id_at(deliver_at);
+    let message_id = id::scheduled(clock::to_unix(deliver_at), partition::tag(&push.partition));
     let mut buffer = [0; 36];
     let replaced = timer::put(&NewTimer {
         tenant: push.tenant,

@@ -7,20 +7,17 @@ use crate::broker::inspect::find_message;
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch};
 use crate::broker::position::progress::State;
+use crate::broker::produce::message::TransactionPhase;
+use crate::broker::produce::pending;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::partition::{self, Partition};
-use crate::tables::queue::{self, Queue};
+use crate::tables::queue;
 use crate::tables::{dlq_event, timer};
 use queen_core::id;
 use serde_json::json;
-
-/// How long past its delivery time [`cancel`] can still find a scheduled message, in microseconds. A scheduled message
-/// can be overdue because its encryption key is missing, for example.
-const MAX_POSTPONED: i64 = 365 * 86_400_000_000;
 
 /// The outcome of [`cancel`].
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,17 +51,18 @@ impl CancelResult {
 /// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order, or if
 /// `group` is the default group and only named groups read the queue.
 pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
+    if pending::contains(tenant, queue, message_id) {
+        // Store the message instead of dropping it, because other groups must still get it.
+        pending::append_all(TransactionPhase::Running)?;
+    }
     let mut result = CancelResult::Unknown;
-    if timer::delete_message(tenant, queue, message_id, 0) {
+    if timer::delete_message(tenant, queue, message_id) {
         result = CancelResult::Cancelled;
     } else if let Some(queue) = queue::find(tables, tenant, queue)?
-        && let Some((partition, offset)) = find(tables, &queue, message_id)?
+        && let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)?
+        && let Some(group) = subscribe::for_cancel(tables, &queue, group)?
     {
-        if let Some(group) = subscribe::for_cancel(tables, &queue, group)? {
-            result = settle(&Consumer { tables, queue: &queue, partition: &partition, group: &group }, offset)?;
-        }
-    } else if timer::delete_message(tenant, queue, message_id, MAX_POSTPONED) {
-        result = CancelResult::Cancelled;
+        result = settle(&Consumer { tables, queue: &queue, partition: &partition, group: &group }, offset)?;
     }
     if matches!(result, CancelResult::Cancelled | CancelResult::Running) {
         transaction::require_durable();
@@ -72,15 +70,6 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
         dlq_event::note("message_cancelled", None, Some(queue), &detail);
     }
     Ok(result)
-}
-
-fn find(tables: &Tables, queue: &Queue, message_id: u128) -> Result<Option<(Partition, i64)>> {
-    for partition in partition::all(tables, queue.qid) {
-        if let Some(found) = find_message::by_id(tables, partition.pid, message_id)? {
-            return Ok(Some((partition, found.offset)));
-        }
-    }
-    Ok(None)
 }
 
 /// Settles the message at `offset`. Waits for a transaction that cancels or acknowledges it or one of its neighbours, but

@@ -7,7 +7,7 @@
 //!  4 bits  version, 7
 //! 12 bits  microseconds of the millisecond, scaled to 4096 and rounded up (RFC 9562, method 3)
 //!  2 bits  variant, 0b10
-//! 62 bits  random for the first id of a run, then counting up
+//! 62 bits  a [`PartitionTag`], then a counter: random for the first id of a run, then counting up
 //! ```
 //!
 //! An id stores the microseconds of a millisecond as a number from 0 to 4095, rounded up. Rounding down when reading
@@ -21,12 +21,42 @@ use uuid::{Uuid, Variant};
 
 const COUNTER_BITS: u32 = 62;
 const COUNTER_MASK: u128 = (1 << COUNTER_BITS) - 1;
-/// Mask for the first counter in a run of consecutive ids, which sets the highest bit to 0, so that at least 2^61 ids
-/// can follow.
-const START_MASK: u128 = COUNTER_MASK >> 1;
+/// Set in every id with a [`PartitionTag`]. The ids of releases up to 0.1.0 have a 0 here.
+const TAGGED: u128 = 1 << 61;
+/// Set if the tag is a hash, which takes the next 16 bits.
+const HASHED: u128 = 1 << 60;
+const HASH_SHIFT: u32 = 44;
 const MAX_MILLIS: u64 = (1 << 48) - 1;
 /// Maximum number of consecutive ids that can be reserved at once.
-const MAX_RUN: u64 = 1 << 61;
+const MAX_RUN: u64 = 1 << (HASH_SHIFT - 1);
+
+/// What a message id tells about its partition, so that a search by id need not try every partition of the queue.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PartitionTag {
+    /// The partition `Default`. Ids of other things than messages have this tag, too.
+    Default,
+    /// A partition whose name has this hash.
+    Hash(u16),
+}
+
+impl PartitionTag {
+    /// Returns the tag of a message id, or `None` if it has none.
+    pub fn of(id: u128) -> Option<Self> {
+        (id & TAGGED != 0).then_some(if id & HASHED == 0 {
+            Self::Default
+        } else {
+            Self::Hash((id >> HASH_SHIFT) as u16)
+        })
+    }
+
+    /// Returns the bits of the tag, and the mask of the counter after them.
+    fn layout(self) -> (u128, u128) {
+        match self {
+            Self::Default => (TAGGED, HASHED - 1),
+            Self::Hash(hash) => (TAGGED | HASHED | u128::from(hash) << HASH_SHIFT, (1 << HASH_SHIFT) - 1),
+        }
+    }
+}
 
 /// Creates message ids that strictly increase.
 #[derive(Debug, Default)]
@@ -41,28 +71,42 @@ impl IdGenerator {
         Self::default()
     }
 
-    /// Reserves `n` consecutive ids, and returns the first one. If `n` is not between 1 and 2^61, uses the nearest of
+    /// Reserves `n` consecutive ids, and returns the first one. If `n` is not between 1 and 2^43, uses the nearest of
     /// these limits.
     ///
     /// The ids contain the time `unix_micros`, which must fit into 48 bits of milliseconds. If the clock has not
     /// advanced or was set back since the last call, the new ids have the time of the previous ids and continue their
-    /// counter, so that new ids always sort after previous ones.
-    pub fn reserve(&mut self, unix_micros: u64, n: u64) -> u128 {
+    /// counter, so that new ids always sort after previous ones. With another tag, they are a microsecond later.
+    pub fn reserve_tagged(&mut self, unix_micros: u64, n: u64, tag: PartitionTag) -> u128 {
         let n = u128::from(n.clamp(1, MAX_RUN));
-        let mut first = id_at(unix_micros, random_start());
+        let (bits, mask) = tag.layout();
+        // A run starts in the lower half of the counter's range, so that it fits.
+        let start = bits | random() & mask >> 1;
+        let mut first = id_at(unix_micros, start);
         // Compare only the times of the ids, because counters start at random numbers, and so do not show the order of
         // the ids.
         if first | COUNTER_MASK <= self.last | COUNTER_MASK {
             first = self.last.wrapping_add(1);
-            let remaining = COUNTER_MASK - (self.last & COUNTER_MASK);
-            if n > remaining {
+            if PartitionTag::of(self.last) != Some(tag) || n > mask - (self.last & mask) {
                 let micros = self::unix_micros(self.last).unwrap_or_default();
-                first = id_at(micros.saturating_add(1), random_start());
+                first = id_at(micros.saturating_add(1), start);
             }
         }
         self.last = first + (n - 1);
         first
     }
+
+    /// Reserves ids with the tag [`PartitionTag::Default`].
+    pub fn reserve(&mut self, unix_micros: u64, n: u64) -> u128 {
+        self.reserve_tagged(unix_micros, n, PartitionTag::Default)
+    }
+}
+
+/// Returns the id of a message that is scheduled for `unix_micros`. Millions can be scheduled for one instant, so all
+/// bits after the millisecond are random, except the tag.
+pub fn scheduled(unix_micros: u64, tag: PartitionTag) -> u128 {
+    let (bits, mask) = tag.layout();
+    id_at(unix_micros / 1000 * 1000, bits | random() & mask) | (random() & 0xfff) << 64
 }
 
 /// Returns the message id with this time and counter. The counter must fit into 62 bits.
@@ -87,7 +131,7 @@ thread_local! {
         const { RefCell::new(RandomBuffer { bytes: [0; RANDOM_BUFFER_BYTES], unused: 0 }) };
 }
 
-fn random_start() -> u128 {
+fn random() -> u128 {
     let word = RANDOM.with_borrow_mut(|random| {
         if random.unused == 0 && getrandom::fill(&mut random.bytes).is_ok() {
             random.unused = RANDOM_BUFFER_BYTES;
@@ -98,7 +142,7 @@ fn random_start() -> u128 {
     });
     // If the operating system returns no random numbers, let `new_v4` panic, because the same id could otherwise be
     // created twice.
-    word.map_or_else(|| Uuid::new_v4().as_u128(), u128::from) & START_MASK
+    word.map_or_else(|| Uuid::new_v4().as_u128(), u128::from)
 }
 
 const PARTITION_BITS: u32 = 36;

@@ -130,3 +130,19 @@ fn partition_ids_end_with_the_number_of_their_shard_except_on_shard_0() {
         assert_eq!((id.get_version_num(), id.get_variant(), id.as_bytes()[15]), (8, Variant::RFC4122, shard));
     }
 }
+
+#[test]
+fn ids_keep_their_tag_and_increase_if_the_tag_changes_within_a_microsecond() {
+    let (mut generator, mut last) = (IdGenerator::new(), 0);
+    for tag in [PartitionTag::Hash(u16::MAX), PartitionTag::Default, PartitionTag::Hash(0), PartitionTag::Hash(0)] {
+        for n in [1, MAX_RUN, MAX_RUN] {
+            let first = generator.reserve_tagged(5_000_000, n, tag);
+            assert!(first > last);
+            last = first + u128::from(n - 1);
+            assert_eq!([first, last].map(PartitionTag::of), [Some(tag); 2]);
+        }
+        let id = scheduled(5_000_999, tag);
+        assert_eq!((PartitionTag::of(id), unix_micros(id).map(|micros| micros / 1000)), (Some(tag), Some(5000)));
+    }
+    assert_eq!(PartitionTag::of(id_at(5_000_000, TAGGED - 1)), None);
+}
