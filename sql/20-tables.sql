@@ -377,8 +377,8 @@ CREATE TABLE queen.timer (
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
     timer_key      text COLLATE "C" NOT NULL,          -- the message id if the producer has chosen no key
     partition      text COLLATE "C" NOT NULL,
-    deliver_at     timestamptz NOT NULL,
-    due_at         timestamptz NOT NULL,   -- when queen next tries to store the message: deliver_at, or later after a failure
+    deliver_at     timestamptz NOT NULL,   -- as the producer gave it, even if past: it decides the order
+    due_at         timestamptz NOT NULL,   -- when queen next tries to store the message; never before the push
     message_id     uuid NOT NULL,
     transaction_id text,                   -- NULL means the message id
     payload        text NOT NULL,          -- JSON, encrypted if is_encrypted
@@ -394,6 +394,15 @@ CREATE TABLE queen.timer (
 ) USING heap;
 CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
 CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
+-- The next three keys are single expressions, so that the planner cannot prefer an index that matches only the tenant.
+CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at);
+-- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.
+CREATE INDEX timer_late_idx ON queen.timer ((tenant::text || queue || pg_catalog.chr(10) || partition), deliver_at, updated_at)
+    WHERE due_at > deliver_at;
+-- The timers that a repeated push can duplicate.
+CREATE INDEX timer_transaction_id_idx
+    ON queen.timer (pg_catalog.hashtextextended(tenant::text || queue || partition || transaction_id, 0), deliver_at)
+    WHERE transaction_id IS NOT NULL AND timer_key = message_id::text;
 
 -- The progress of automatic maintenance. The table has one row, which a dump does not contain.
 CREATE TABLE queen.maintenance_progress (

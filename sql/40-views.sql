@@ -422,7 +422,7 @@ CREATE VIEW queen.timers WITH (security_barrier) AS
 SELECT t.queue,
        t.timer_key,
        t.partition,
-       t.deliver_at,
+       greatest(t.deliver_at, t.updated_at) AS deliver_at,
        t.message_id,
        coalesce(t.transaction_id, t.message_id::text) AS transaction_id,
        t.last_error,

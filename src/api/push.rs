@@ -123,7 +123,8 @@ pub fn push(call: &Call, args: PushArguments<'_>) -> Result<Datum> {
         Some(time) => {
             let scheduled = timer::schedule(&tables, &push, args.timer_key, time)?;
             report_missing_workers();
-            (scheduled.message_id, None, if scheduled.replaced { "rescheduled" } else { "scheduled" })
+            let status = if scheduled.replaced { "rescheduled" } else { "scheduled" };
+            (scheduled.message_id, None, if scheduled.duplicate { "duplicate" } else { status })
         }
         None => {
             let pushed = push_at_commit(&tables, push)?;

@@ -23,6 +23,8 @@ pub struct Timer {
     /// The API (SQL, or the HTTP API for clients of the broker Queen MQ) that scheduled the message, whose default
     /// options apply if the queue must be created.
     pub interface: Interface,
+    /// Whether the timer is locked, but must wait for a later batch. Its payload is then not read.
+    pub is_held_back: bool,
     /// The physical position (`ctid`) of the row in the table `timer`, as text.
     tid: String,
 }
@@ -35,8 +37,8 @@ impl Timer {
 }
 
 /// The columns of the table `timer` that [`read`] expects in each row, in this order.
-const COLUMNS: &str = "t.tenant, t.queue, t.partition, t.deliver_at, t.message_id, t.transaction_id, t.payload, \
-    t.is_encrypted, t.headers, t.trace_id, t.producer, t.is_from_http, t.tid::text";
+const COLUMNS: &str = "t.tenant, t.queue, t.partition, greatest(t.deliver_at, t.updated_at), t.message_id, \
+    t.transaction_id, t.payload, t.is_encrypted, t.headers, t.trace_id, t.producer, t.is_from_http, t.tid::text";
 
 fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
     Ok(Timer {
@@ -52,6 +54,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
         trace_id: spi::read_id(&row[10])?,
         producer: row[11].value()?,
         interface: if row[12].value()? == Some(true) { Interface::QueenMq } else { Interface::Sql },
+        is_held_back: false,
         tid: row[13].value()?.unwrap_or_default(),
     })
 }
@@ -60,7 +63,8 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
 pub struct NewTimer<'a> {
     pub tenant: u128,
     pub queue: &'a str,
-    pub key: &'a str,
+    /// `None` means the message id.
+    pub key: Option<&'a str>,
     pub partition: &'a str,
     pub deliver_at: i64,
     pub message_id: u128,
@@ -78,7 +82,7 @@ thread_local! {
     static PUT: Prepared = const { Prepared::new(
         "INSERT INTO queen.timer AS t (tenant, queue, timer_key, partition, deliver_at, due_at, message_id, \
             transaction_id, payload, is_encrypted, headers, trace_id, producer, is_from_http, created_at, updated_at) \
-         VALUES ($1, $2, $3, $4, $5, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $14) \
+         VALUES ($1, $2, coalesce($3, $6::text), $4, $5, greatest($5, $14), $6, $7, $8, $9, $10, $11, $12, $13, $14, $14) \
          ON CONFLICT (tenant, queue, timer_key) DO UPDATE SET partition = excluded.partition, \
             deliver_at = excluded.deliver_at, due_at = excluded.due_at, message_id = excluded.message_id, \
             transaction_id = excluded.transaction_id, payload = excluded.payload, is_encrypted = excluded.is_encrypted, \
@@ -110,6 +114,30 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     ];
     let replaced = PUT.with(|put| put.query("writing a timer", &values, |row| row[1].value::<bool>()));
     replaced.first() == Some(&Some(true))
+}
+
+/// Returns id and time of the earliest timer without a key that has the destination and the transaction id of `like`,
+/// and is stored less than `window` microseconds before or after it.
+pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<(u128, i64)> {
+    let statement = "SELECT message_id, deliver_at FROM queen.timer \
+          WHERE hashtextextended(tenant::text || queue || partition || transaction_id, 0) \
+                = hashtextextended($1::text || $2 || $3 || $4, 0) \
+            AND transaction_id IS NOT NULL AND timer_key = message_id::text AND deliver_at >= $5 AND deliver_at < $6 \
+            AND (tenant, queue, partition, transaction_id) IS NOT DISTINCT FROM ($1, $2, $3, $4) \
+          ORDER BY deliver_at LIMIT 1";
+    let due_at = like.deliver_at.max(like.now);
+    // An overdue timer is stored now at the earliest, however old it is.
+    let from = if due_at - window < like.now { i64::MIN } else { due_at - window + 1 };
+    let values = [
+        uuid(like.tenant).into(),
+        like.queue.into(),
+        like.partition.into(),
+        like.transaction_id.into(),
+        spi::time(from),
+        spi::time(due_at + window),
+    ];
+    let read = |row: &SpiHeapTupleData<'_>| Ok(spi::read_id(&row[1])?.zip(spi::read_time(&row[2])?));
+    spi::query("looking for a repeated timer", statement, &values, read).pop()?
 }
 
 /// Deletes a scheduled message, and returns its transaction id (deduplication key). Returns `None` if the timer does
@@ -186,31 +214,88 @@ pub fn demand(tenant: Option<u128>, from: i64, now: i64) -> Vec<Demand> {
     })
 }
 
-/// Locks the scheduled messages of the given tenants that are due between the times `from` and `now`, the earliest
-/// first. Sorts the result by tenant, queue, partition and delivery time. For each tenant, returns at most `max_timers`
-/// messages, and stops after `max_bytes` of payloads. Skips timers that other transactions have locked.
-pub fn lock_due(tenants: &[u128], from: i64, now: i64, max_timers: i64, max_bytes: i64) -> Vec<Timer> {
+/// Returns up to `limit` queues of a tenant that have timers due between `from` and `now`, the most overdue first.
+/// Visits every queue with timers only if more than `limit` timers are due.
+pub fn due_queues(tenant: u128, from: i64, now: i64, limit: i64) -> Vec<String> {
+    // The skip scan runs backward, because the entries of fired timers pile up at the beginning of a queue.
+    const STATEMENT: &str = "WITH RECURSIVE head AS MATERIALIZED ( \
+            SELECT queue, due_at FROM queen.timer WHERE tenant = $1 AND due_at >= $2 AND due_at <= $3 \
+             ORDER BY tenant, due_at LIMIT (SELECT $4)), \
+         q (queue) AS ( \
+            (SELECT queue FROM queen.timer WHERE tenant = $1 AND (SELECT count(*) FROM head) = $4 \
+              ORDER BY tenant DESC, queue DESC LIMIT 1) \
+            UNION ALL \
+            SELECT (SELECT t.queue FROM queen.timer t WHERE t.tenant = $1 AND t.queue < q.queue \
+                     ORDER BY t.tenant DESC, t.queue DESC LIMIT 1) FROM q WHERE q.queue IS NOT NULL) \
+         SELECT queue FROM ( \
+            TABLE head UNION ALL \
+            SELECT q.queue, t.due_at FROM q CROSS JOIN LATERAL ( \
+                SELECT due_at FROM queen.timer WHERE tenant::text || queue = $1::text || q.queue \
+                   AND due_at >= $2 AND due_at <= $3 ORDER BY due_at LIMIT 1) t) due \
+          GROUP BY queue ORDER BY min(due_at) LIMIT $4";
+    let values = [uuid(tenant).into(), spi::time(from), spi::time(now), limit.into()];
+    spi::select("searching for timers", STATEMENT, &values, |row| Ok(row[1].value()?.unwrap_or_default()))
+}
+
+/// A queue that gets one of `parts` equal parts of a batch.
+pub struct Share {
+    pub tenant: u128,
+    pub queue: String,
+    pub parts: i64,
+}
+
+/// Locks a batch of timers that are due between `from` and `now`, and skips those that other transactions have locked.
+/// Sorts the result by tenant, queue, partition and delivery time.
+///
+/// A due timer yields its place in the batch to a late one of its partition that must be stored first. It is then
+/// [held back](Timer::is_held_back), like the timers beyond a queue's part of `max_bytes`.
+pub fn lock_due(shares: &[Share], from: i64, now: i64, max_timers: i64, max_bytes: i64) -> Vec<Timer> {
     let statement = format!(
-        "SELECT {COLUMNS} FROM unnest($1::uuid[]) s (tenant) CROSS JOIN LATERAL ( \
-            SELECT h.*, sum(octet_length(h.payload)) OVER (ORDER BY h.due_at ROWS UNBOUNDED PRECEDING) \
-                        - octet_length(h.payload) AS bytes_before \
-              FROM (SELECT ctid AS tid, * FROM queen.timer d WHERE d.tenant = s.tenant AND d.due_at >= $2 AND d.due_at <= $3 \
-                     ORDER BY d.tenant, d.due_at LIMIT $4 FOR UPDATE SKIP LOCKED) h) t \
-          WHERE t.bytes_before < $5 \
-          ORDER BY t.tenant, t.queue, t.partition, t.deliver_at, t.updated_at"
+        "WITH due AS MATERIALIZED ( \
+            SELECT s.parts, d.* FROM unnest($1::uuid[], $2::text[], $3::bigint[]) s (tenant, queue, parts) \
+             CROSS JOIN LATERAL ( \
+                SELECT ctid AS tid, * FROM queen.timer WHERE tenant::text || queue = s.tenant::text || s.queue \
+                   AND due_at >= $4 AND due_at <= $5 ORDER BY due_at LIMIT $6 / s.parts FOR UPDATE SKIP LOCKED) d), \
+         late AS ( \
+            SELECT p.parts, l.* FROM (SELECT tenant, queue, partition, parts, count(*), max(deliver_at) FROM due \
+                                       GROUP BY 1, 2, 3, 4) p \
+             CROSS JOIN LATERAL ( \
+                SELECT ctid AS tid, * FROM queen.timer \
+                 WHERE tenant::text || queue || chr(10) || partition = p.tenant::text || p.queue || chr(10) || p.partition \
+                   AND due_at > deliver_at AND deliver_at <= p.max \
+                 ORDER BY deliver_at, updated_at LIMIT p.count FOR UPDATE SKIP LOCKED) l), \
+         ranked AS ( \
+            SELECT *, row_number() OVER of_partition > count(*) FILTER (WHERE is_due) OVER whole_partition \
+                      OR sum(octet_length(payload)) OVER of_queue - octet_length(payload) >= $7 / parts AS is_held_back \
+              FROM (SELECT *, true AS is_due FROM due \
+                    UNION ALL SELECT *, false FROM late WHERE tid NOT IN (SELECT tid FROM due)) locked \
+            WINDOW whole_partition AS (PARTITION BY tenant, queue, partition), \
+                   of_partition AS (whole_partition ORDER BY deliver_at, updated_at, tid), \
+                   of_queue AS (PARTITION BY tenant, queue ORDER BY deliver_at, updated_at, tid)) \
+         SELECT {}, t.is_held_back FROM ranked t ORDER BY t.tenant, t.queue, t.partition, t.deliver_at, t.updated_at",
+        COLUMNS.replace("t.payload", "CASE WHEN NOT t.is_held_back THEN t.payload END")
     );
-    let tenants: Vec<Uuid> = tenants.iter().map(|&tenant| uuid(tenant)).collect();
-    let values = [tenants.into(), spi::time(from), spi::time(now), max_timers.into(), max_bytes.into()];
-    spi::query("locking timers", &statement, &values, read)
+    let values = [
+        shares.iter().map(|share| uuid(share.tenant)).collect::<Vec<Uuid>>().into(),
+        shares.iter().map(|share| share.queue.clone()).collect::<Vec<String>>().into(),
+        shares.iter().map(|share| share.parts).collect::<Vec<i64>>().into(),
+        spi::time(from),
+        spi::time(now),
+        max_timers.into(),
+        max_bytes.into(),
+    ];
+    spi::query("locking timers", &statement, &values, |row| {
+        Ok(Timer { is_held_back: row[14].value()?.unwrap_or_default(), ..read(row)? })
+    })
 }
 
 /// Returns the `ctid` of each timer, which is stable while this transaction holds the row lock.
-fn positions(timers: &[Timer]) -> Vec<String> {
-    timers.iter().map(|timer| timer.tid.clone()).collect()
+fn positions<'a>(timers: impl IntoIterator<Item = &'a Timer>) -> Vec<String> {
+    timers.into_iter().map(|timer| timer.tid.clone()).collect()
 }
 
 /// Deletes scheduled messages that this transaction has locked.
-pub fn delete_locked(timers: &[Timer]) {
+pub fn delete_locked<'a>(timers: impl IntoIterator<Item = &'a Timer>) {
     let statement = "DELETE FROM queen.timer WHERE ctid = ANY ($1::tid[])";
     spi::execute("deleting timers", statement, &[positions(timers).into()]);
 }

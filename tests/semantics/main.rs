@@ -70,6 +70,7 @@ mod stored_position;
 mod subscription;
 mod table_changes;
 mod tenancy;
+mod timer_order_and_repeats;
 mod timers;
 mod traces;
 mod transaction;

@@ -5,6 +5,7 @@
 //! appends it to the queue and deletes the timer, so a crash neither loses nor repeats the message. Background workers,
 //! sidecars, `queen.wait` and `queen.run_timers` call [`fire`] to append due scheduled messages to their queues.
 
+use crate::broker::inspect::find_message;
 use crate::broker::produce::append::append;
 use crate::broker::produce::encryption::{self, Opener};
 use crate::broker::produce::message::{Push, TransactionPhase};
@@ -19,9 +20,9 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::hold;
-use crate::tables::timer::{self, NewTimer, Timer};
+use crate::tables::timer::{self, NewTimer, Share, Timer};
 use crate::tables::{partition, queue};
-use queen_core::options::Interface;
+use queen_core::options::{Interface, QueueOptions};
 use queen_core::payload::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
 use queen_core::{id, names};
@@ -57,10 +58,15 @@ pub struct Scheduled {
     pub deliver_at: i64,
     /// Whether the message has replaced another scheduled message with the same key.
     pub replaced: bool,
+    /// Whether the push repeats an earlier one, whose id is `message_id`, and so has changed nothing.
+    pub duplicate: bool,
 }
 
 /// Schedules a message. Clients can replace or cancel a scheduled message by its `key`, which defaults to the message
 /// id. If `deliver_at` is in the past, the message is due now.
+///
+/// A message without a key that would be dropped as a duplicate at its time is dropped at once, so that the caller gets
+/// the id of the original. If the original is a timer for a later time, the message takes its place and its id.
 ///
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
@@ -70,27 +76,23 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
         names::check_timer_key(key)?;
     }
     let now = clock::now();
-    let deliver_at = deliver_at.max(now);
+    let due_at = deliver_at.max(now);
     let horizon = settings::timer_horizon_days();
-    if deliver_at - now > i64::from(horizon) * 86_400_000_000 {
+    if due_at - now > i64::from(horizon) * 86_400_000_000 {
         let message = format!("a message can be scheduled at most {horizon} days ahead (queen.timer_horizon_days)");
         return Err(error(ErrorKind::TimerHorizonExceeded, message));
     }
-    let mut sealed = None;
-    if let Some(queue) = queue::find(tables, push.tenant, &push.queue)? {
-        if let Some(ring) = encryption::sealer(&queue.name, &queue.options)? {
-            sealed = Some(ring.encrypt(push.payload.as_bytes())?);
-        }
-    }
-    let message_id = id::scheduled(clock::to_unix(deliver_at), partition::tag(&push.partition));
-    let mut buffer = [0; 36];
-    let replaced = timer::put(&NewTimer {
+    let queue = queue::find(tables, push.tenant, &push.queue)?;
+    let sealer = queue.as_ref().map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten();
+    let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
+    let mut new = NewTimer {
         tenant: push.tenant,
         queue: &push.queue,
-        key: key.unwrap_or_else(|| id::write(message_id, &mut buffer)),
+        key,
         partition: &push.partition,
-        deliver_at,
-        message_id,
+        // Any time before 2000 sorts first, and may be out of PostgreSQL's range.
+        deliver_at: deliver_at.max(0),
+        message_id: id::scheduled(clock::to_unix(due_at), partition::tag(&push.partition)),
         transaction_id: push.transaction_id.as_deref(),
         payload: sealed.as_deref().unwrap_or(&push.payload),
         is_encrypted: sealed.is_some(),
@@ -99,9 +101,29 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
         producer: push.producer.as_deref(),
         interface: push.interface,
         now,
-    });
-    transaction::wake_worker_at(deliver_at);
-    Ok(Scheduled { message_id, deliver_at, replaced })
+    };
+    let seconds =
+        queue.as_ref().map_or_else(|| QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
+    let window = i64::from(seconds) * 1_000_000;
+    let duplicate = |message_id| Ok(Scheduled { message_id, deliver_at: due_at, replaced: false, duplicate: true });
+    if let (None, Some(transaction_id), 1..) = (key, new.transaction_id, window) {
+        // Look at the timers first, so that one that fires meanwhile is found in its partition.
+        let repeated = timer::find_repeated(&new, window);
+        let qid = queue::find(tables, push.tenant, &push.queue)?.map(|queue| queue.qid);
+        if let Some(partition) = qid.and_then(|qid| partition::find(tables, qid, &push.partition))
+            && let Some(stored) = find_message::duplicate(tables, partition.pid, transaction_id, due_at - window)?
+        {
+            return duplicate(stored.message_id);
+        }
+        match repeated {
+            Some((message_id, at)) if at <= due_at => return duplicate(message_id),
+            Some((message_id, _)) => new.message_id = message_id,
+            None => {}
+        }
+    }
+    let replaced = timer::put(&new);
+    transaction::wake_worker_at(due_at);
+    Ok(Scheduled { message_id: new.message_id, deliver_at: due_at, replaced, duplicate: false })
 }
 
 /// The result of one operation that schedules or cancels a message.
@@ -195,7 +217,8 @@ fn apply_one(
 /// more messages may be due now.
 ///
 /// Only one session at a time appends scheduled messages, so that each partition gets its messages in the order of
-/// their due times. Tenants get equal shares of each batch of timers, so that a busy tenant does not delay the others.
+/// their due times. Tenants get equal shares of each batch, and so do a tenant's queues, so that a backlog delays no
+/// one else.
 pub fn fire(tenant: Option<u128>) -> Duration {
     if !settings::fire_timers() {
         return MAX_INTERVAL;
@@ -216,8 +239,14 @@ pub fn fire(tenant: Option<u128>) -> Duration {
         if hold::begin_work().is_err() {
             return hold::RETRY_INTERVAL;
         }
-        let share = due.len() as i64;
-        let timers = timer::lock_due(&due, from, now, MAX_BATCH as i64 / share, MAX_BATCH_BYTES / share);
+        let tenants = due.len() as i64;
+        let mut shares = Vec::new();
+        for &tenant in &due {
+            let queues = timer::due_queues(tenant, from, now, MAX_BATCH as i64 / tenants);
+            let parts = tenants * queues.len() as i64;
+            shares.extend(queues.into_iter().map(|queue| Share { tenant, queue, parts }));
+        }
+        let timers = timer::lock_due(&shares, from, now, MAX_BATCH as i64, MAX_BATCH_BYTES);
         if !timers.is_empty() {
             store_or_postpone(&timers);
             return Duration::ZERO;
@@ -253,11 +282,12 @@ fn store_or_postpone(timers: &[Timer]) {
 fn store(timers: &[Timer]) -> std::result::Result<(), String> {
     let stored = attempt(|| {
         let opener = Opener::new();
-        let pushes = timers.iter().map(|timer| as_push(timer, &opener)).collect::<Result<Vec<_>>>()?;
+        let ready = || timers.iter().filter(|timer| !timer.is_held_back);
+        let pushes = ready().map(|timer| as_push(timer, &opener)).collect::<Result<Vec<_>>>()?;
         let tables = Tables::default();
         let results = with_lock_timeout(BACKGROUND_WORK, || append(&tables, &pushes, TransactionPhase::Running))?;
         count_duplicates(&tables, &pushes, &results)?;
-        timer::delete_locked(timers);
+        timer::delete_locked(ready());
         Ok::<_, crate::error::Error>(())
     });
     stored.map_err(Failure::into_message)
