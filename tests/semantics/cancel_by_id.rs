@@ -64,31 +64,35 @@ async fn savepoints_undo_the_cancellation_and_the_push_separately() {
 }
 
 #[tokio::test]
-async fn a_rolled_back_cancellation_does_not_hit_the_next_message_at_its_offset() {
-    let db = queue().await;
-    let (slow, producer) = (db.session().await, db.session().await);
-    db.push("q", "a b").await;
-    assert_eq!(db.pop("'q', 'g'").await.ids, "a");
-    slow.run("BEGIN").await;
-    assert_eq!(slow.pop("'q', 'g'").await.ids, "b");
-    producer.run("BEGIN").await;
-    assert_eq!(cancel(&producer, &push(&producer, "undone").await).await, "cancelled");
-    // The next pop has a position to store while the cancellation is open.
-    slow.run("ROLLBACK").await;
-    let mut got = db.pop("'q', 'g', 9, 'Default'").await.ids;
-    producer.run("ROLLBACK").await;
-    got += &db.pop("'q', 'g', 9, 'Default'").await.ids;
-    assert_eq!(got, "b");
-    db.push("q", "c").await;
-    assert_eq!(delivered(&db, "g").await, "c");
+async fn an_offset_that_a_rollback_has_freed_is_delivered_with_its_next_message() {
+    let cancels = "SELECT queen.cancel('q', message_id, 'g') FROM queen.push('q', '1')";
+    let pops = "SELECT queen.push('q', '1'); SELECT queen.flush(); SELECT queen.pop('q', 'g', 9, 'Default')";
+    for takes_own_message in [cancels, pops] {
+        let db = queue().await;
+        let (slow, producer) = (db.session().await, db.session().await);
+        db.push("q", "a b").await;
+        assert_eq!(db.pop("'q', 'g'").await.ids, "a");
+        slow.run("BEGIN").await;
+        assert_eq!(slow.pop("'q', 'g'").await.ids, "b");
+        producer.run(&format!("BEGIN; {takes_own_message}")).await;
+        // The next pop stores a position that includes the producer's message.
+        slow.run("ROLLBACK").await;
+        assert_eq!(db.pop("'q', 'g', 9, 'Default'").await.ids, "b");
+        producer.run("ROLLBACK").await;
+        assert_eq!(db.pop("'q', 'g', 9").await.ids, "");
+        db.verify().await;
+        db.push("q", "c").await;
+        assert_eq!(delivered(&db, "g").await, "c");
+    }
 }
 
 #[tokio::test]
 async fn messages_of_named_partitions_are_found_however_they_were_stored() {
     let db = queue().await;
     db.run(
-        r#"SELECT queen.push('q', '1', 'Zürich ' || n), queen.push('q', '1', 'later ' || n, delay => '0'),
-                  queen.push_batch(json_build_array(json_build_object('queue', 'q', 'partition', n::text, 'payload', 1)))
+        r#"SELECT queen.push('q', '1', 'Zürich ' || n), queen.push('q', '1', 'later ' || n, delay => '0')
+             FROM generate_series(1, 20) n;
+           SELECT queen.push_batch(json_agg(json_build_object('queue', 'q', 'partition', n::text, 'payload', 1)))
              FROM generate_series(1, 20) n"#,
     )
     .await;

@@ -5,13 +5,13 @@ use super::ordered::{self, HeldCursor};
 use super::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::advisory_lock::{Creation, Guard, lock};
 use crate::pg::clock;
-use crate::pg::index_scan::InProgress;
+use crate::pg::index_scan::{InProgress, Visibility};
 use crate::pg::row::{IfLocked, Lock, Tid};
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::parallel_cursor::{self, Newest};
-use crate::tables::{queue, subscription};
+use crate::tables::{queue, segment, subscription};
 use queen_core::parallel::{Received, Writer};
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
@@ -64,6 +64,10 @@ impl<'a> HeldReceived<'a> {
             self.replaced.extend((older.writer != Writer::Running).then_some(older.tid));
             older.writer
         });
+        if !self.rolled_back.is_empty() {
+            let tail = segment::tail(tables, pid, Visibility::CommittedNow);
+            self.received.give_up_after(tail.offset, &mut self.rolled_back);
+        }
     }
 
     /// Begins where the ordered cursor stands. Its unsettled messages keep their counts and their pause.

@@ -80,6 +80,23 @@ impl Received {
         (next, free)
     }
 
+    /// Gives up the rolled-back offsets after `tail`, the partition's last message. A transaction that has received its
+    /// own messages takes them along in its rollback, and the next push uses their offsets again.
+    ///
+    /// `free` comes from [`Self::next`]. An emptied range stays in `taken`, so that this pop stores the new state.
+    pub fn give_up_after(&mut self, tail: i64, free: &mut Vec<(i64, i64)>) {
+        if free.iter().any(|&(_, last)| last > tail) {
+            self.upto = tail;
+            for taken in self.taken.iter_mut().filter(|taken| taken.row == self.row) {
+                (taken.first, taken.last) = (taken.first.min(tail + 1), taken.last.min(tail));
+            }
+        }
+        free.retain_mut(|(first, last)| {
+            *last = tail.min(*last);
+            first <= last
+        });
+    }
+
     /// Records that this pop receives all messages after `upto`, up to and including the offset `last`.
     pub fn take_upto(&mut self, last: i64) {
         if last > self.upto {
