@@ -399,10 +399,10 @@ CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due
 -- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.
 CREATE INDEX timer_late_idx ON queen.timer ((tenant::text || queue || pg_catalog.chr(10) || partition), deliver_at, updated_at)
     WHERE due_at > deliver_at;
--- The timers that a repeated push can duplicate.
+-- Finds the timer that a push repeats.
 CREATE INDEX timer_transaction_id_idx
     ON queen.timer (pg_catalog.hashtextextended(tenant::text || queue || partition || transaction_id, 0), deliver_at)
-    WHERE transaction_id IS NOT NULL AND timer_key = message_id::text;
+    WHERE transaction_id IS NOT NULL;
 
 -- The progress of automatic maintenance. The table has one row, which a dump does not contain.
 CREATE TABLE queen.maintenance_progress (

@@ -290,19 +290,21 @@ pub fn lock_due(shares: &[Share], from: i64, now: i64, max_timers: i64, max_byte
 }
 
 /// Returns the `ctid` of each timer, which is stable while this transaction holds the row lock.
+/// Statements wrap the list in a subquery, because the planner would read the whole table for a long list.
 fn positions<'a>(timers: impl IntoIterator<Item = &'a Timer>) -> Vec<String> {
     timers.into_iter().map(|timer| timer.tid.clone()).collect()
 }
 
 /// Deletes scheduled messages that this transaction has locked.
 pub fn delete_locked<'a>(timers: impl IntoIterator<Item = &'a Timer>) {
-    let statement = "DELETE FROM queen.timer WHERE ctid = ANY ($1::tid[])";
+    let statement = "DELETE FROM queen.timer WHERE ctid = ANY (ARRAY(SELECT unnest($1::tid[])))";
     spi::execute("deleting timers", statement, &[positions(timers).into()]);
 }
 
 /// Postpones scheduled messages that could not be pushed, and stores the error of the last attempt. The caller has
 /// locked the timers' rows.
 pub fn postpone_locked(timers: &[Timer], due_at: i64, error: &str) {
-    let statement = "UPDATE queen.timer SET due_at = $2, last_error = $3 WHERE ctid = ANY ($1::tid[])";
+    let statement =
+        "UPDATE queen.timer SET due_at = $2, last_error = $3 WHERE ctid = ANY (ARRAY(SELECT unnest($1::tid[])))";
     spi::execute("postponing timers", statement, &[positions(timers).into(), spi::time(due_at), error.into()]);
 }
