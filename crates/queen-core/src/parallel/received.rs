@@ -61,7 +61,7 @@ impl Received {
         let mut next = Self { row: self.row + 1, upto: self.upto, taken: Vec::with_capacity(self.taken.len() + 1) };
         let mut free = Vec::new();
         let mut writers: Vec<(i64, Writer)> = Vec::new();
-        for taken in &self.taken {
+        for taken in self.taken.iter().filter(|taken| taken.first <= taken.last) {
             let known = writers.iter().find(|(row, _)| *row == taken.row);
             let of_row = known.map_or_else(|| writer(taken.row), |(_, writer)| *writer);
             if known.is_none() {
@@ -83,13 +83,17 @@ impl Received {
     /// Gives up the rolled-back offsets after `tail`, the partition's last message. A transaction that has received its
     /// own messages takes them along in its rollback, and the next push uses their offsets again.
     ///
-    /// `free` comes from [`Self::next`]. An emptied range stays in `taken`, so that this pop stores the new state.
+    /// `free` comes from [`Self::next`]. While an open transaction has such offsets too, they only leave `free`.
     pub fn give_up_after(&mut self, tail: i64, free: &mut Vec<(i64, i64)>) {
-        if free.iter().any(|&(_, last)| last > tail) {
+        let mut beyond = self.taken.iter().filter(|taken| taken.last > tail).peekable();
+        if beyond.peek().is_some() && beyond.all(|taken| free.contains(&(taken.first, taken.last))) {
             self.upto = tail;
-            for taken in self.taken.iter_mut().filter(|taken| taken.row == self.row) {
-                (taken.first, taken.last) = (taken.first.min(tail + 1), taken.last.min(tail));
-            }
+            self.taken.retain_mut(|taken| {
+                taken.last = tail.min(taken.last);
+                taken.first <= taken.last
+            });
+            // An empty range makes this pop store the new state.
+            self.add(tail + 1, tail);
         }
         free.retain_mut(|(first, last)| {
             *last = tail.min(*last);
