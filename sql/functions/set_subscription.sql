@@ -9,7 +9,8 @@
 -- Result: The number of queues to which the group is subscribed.
 -- Errors: QN001 (invalid name); 22023 (start_at is NULL).
 -- Tables: queen.queue (read); queen.subscription, queen.ready (written).
--- Locks: The group in each queue to which it is subscribed, until the transaction ends.
+-- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
+--        parallel partitions.
 CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

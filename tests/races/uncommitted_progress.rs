@@ -1,7 +1,7 @@
 //! Progress of a group that may still roll back. Nothing is deleted or decided for good because of it.
 
 use crate::one_queue::*;
-use queen_tests::session::Session;
+use queen_tests::session::{Session, describe};
 use serde_json::json;
 
 /// A change that makes the group pass the messages `a`, `b` and `c` if it commits.
@@ -121,29 +121,39 @@ async fn cancel_does_not_call_a_message_done_that_a_rollback_gives_back() {
         let undo = begin(&session, &open, case).await;
         let (cancelling, _) = session.start_and_watch(&observer, &cancel("b")).await;
         open.run("ROLLBACK").await;
-        let answer = text(cancelling.result().await);
+        let answer = text(cancelling.try_result().await.unwrap_or_else(|e| panic!("{case:?}: {}", describe(&e))));
         open.run(&undo).await;
-        let expected = match case.1 {
-            Change::PopAndAck | Change::AutoAck => ("running", "a b c d"),
-            Change::AckEarlierPop => ("running", "a c d"),
-            _ => ("cancelled", "a c d"),
+        let allowed: &[&str] = match case.1 {
+            // A cancel may answer at once, or wait for the acknowledgment.
+            Change::PopAndAck | Change::AutoAck => &["running: a b c d", "cancelled: a c d"],
+            Change::AckEarlierPop => &["running: a c d"],
+            _ => &["cancelled: a c d"],
         };
-        assert_eq!((answer.as_str(), drain(&session).await.as_str()), expected, "{case:?}");
+        let outcome = format!("{answer}: {}", drain(&session).await);
+        assert!(allowed.contains(&outcome.as_str()), "{case:?}: {outcome}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_later_pop_that_commits_does_not_settle_the_messages_of_an_open_one() {
+async fn a_later_pop_that_commits_does_not_settle_the_messages_that_a_rollback_gives_back() {
     let [session, open] = sessions().await;
-    begin(&session, &open, ("all", Change::AutoAck, Partition::Read)).await;
-    assert_eq!(drain(&session).await, "d");
-    age(&session).await;
-    for end in ["SELECT", "ROLLBACK"] {
-        open.run(end).await;
+    let mut lost = Vec::new();
+    for case in cases(&ENGINES) {
+        let undo = begin(&session, &open, case).await;
+        push(&session, "e").await;
+        let early = drain(&session).await;
+        age(&session).await;
         session.run("SELECT queen.maintain()").await;
-        assert_eq!(session.one(&push_unique("a", "settled")).await, "duplicate", "{end}");
+        open.run(&undo).await;
+        session.run("SELECT queen.maintain()").await;
+        let all = format!("{early} {}", drain(&session).await);
+        let mut all: Vec<&str> = all.split_whitespace().collect();
+        all.sort_unstable();
+        if all != ["a", "b", "c", "d", "e"] {
+            lost.push(format!("{case:?}: {all:?}"));
+        }
     }
-    assert_eq!(drain(&session).await, "a b c");
+    assert!(lost.is_empty(), "{lost:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

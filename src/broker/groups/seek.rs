@@ -4,6 +4,7 @@ use crate::broker::consume::delivery_hints;
 use crate::broker::groups::subscribe;
 use crate::broker::inspect::depth::each_partition;
 use crate::broker::position::Consumer;
+use crate::broker::position::parallel::exclude_pops;
 use crate::broker::position::progress::StoredRange;
 use crate::error::Result;
 use crate::pg::table::Tables;
@@ -147,6 +148,7 @@ pub fn set_start_in_all_queues(tables: &Tables, tenant: u128, group_name: &str, 
 fn set_start(tables: &Tables, queue: &Queue, group_name: &str, start_at: i64) -> bool {
     subscription::lock_group(queue.qid, group_name);
     let Some(group) = subscription::find(tables, queue.qid, group_name) else { return false };
+    exclude_pops(group.gid);
     if !subscription::set_start(tables, group.gid, start_at) {
         return false;
     }

@@ -161,6 +161,12 @@ pub fn taker_of(consumer: &Consumer<'_>, offset: i64) -> Option<InProgress> {
     taken_by_others(consumer).find(|&(first, last, _)| (first..=last).contains(&offset)).map(|(_, _, other)| other)
 }
 
+/// Keeps other transactions from popping until this one ends. A change of the group's start needs this, or their pops
+/// would build on a first cursor that a rollback makes wrong.
+pub fn exclude_pops(gid: i64) {
+    lock(Creation::MoveParallelCursor(gid), IfLocked::Wait);
+}
+
 /// Returns the lowest offset whose lease or pause ends after `since`, or whose pop is open. Returns `None` for an ordered
 /// partition, in which age retention does not look at leases.
 pub fn first_in_use(consumer: &Consumer<'_>, since: i64) -> Option<i64> {
