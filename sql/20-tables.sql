@@ -6,7 +6,9 @@
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< group_activity     when it was last active, for groupIdleSeconds
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
+--   first_wait                                 since when consumers wait for a group that does not exist yet
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
@@ -87,6 +89,27 @@ CREATE TABLE queen.subscription (
     resumed_at   timestamptz,              -- end of the last pause; earlier failures do not count towards the next one
     CONSTRAINT subscription_qid_name_key UNIQUE (qid, name)
 ) USING heap;
+
+-- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
+-- A dump does not contain these rows, so the idle time starts anew after a restore.
+CREATE TABLE queen.group_activity (
+    gid bigint NOT NULL,
+    at  timestamptz NOT NULL
+) USING heap;
+CREATE INDEX group_activity_gid_at_idx ON queen.group_activity (gid, at);
+ALTER TABLE queen.group_activity SET (vacuum_truncate = off);
+ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
+
+-- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
+CREATE TABLE queen.first_wait (
+    tenant         uuid NOT NULL,
+    queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
+    consumer_group text COLLATE "C" NOT NULL,
+    at             timestamptz NOT NULL
+) USING heap;
+CREATE INDEX first_wait_group_idx ON queen.first_wait (tenant, queue, consumer_group);
+ALTER TABLE queen.first_wait SET (vacuum_truncate = off);
+ALTER TABLE queen.first_wait REPLICA IDENTITY FULL;
 
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
@@ -556,7 +579,7 @@ BEGIN
   FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor',
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
-                           'version_history', 'compatible_release', 'dlq_event_seq_seq',
+                           'version_history', 'compatible_release', 'first_wait', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -51,5 +51,6 @@ fn forget_written_rows() {
 fn forget_transaction() {
     pending::clear();
     tables::cursor::forget_own_leases();
+    tables::group_activity::forget_transaction();
     pause::clear_failures();
 }

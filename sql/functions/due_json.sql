@@ -15,7 +15,7 @@
 --         because the next pop creates it.
 -- Errors: 22023 (watches is NULL or not such an array).
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
---         (read).
+--         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
 CREATE FUNCTION queen.due_json(watches text)
     RETURNS text

@@ -38,6 +38,8 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STAT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.partition FOR EACH STATEMENT

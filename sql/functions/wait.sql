@@ -5,6 +5,9 @@
 -- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
 -- call checks for messages periodically.
 --
+-- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
+-- it gets those since the first wait.
+--
 -- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
 -- queen.run_timers does.
 --
@@ -16,7 +19,8 @@
 -- Result: ready is true if there may be a message, and false after the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 CREATE PROCEDURE queen.wait(
     queue text,

@@ -12,7 +12,8 @@
 --         the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative, or queues is NULL, is empty or contains NULL).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 CREATE PROCEDURE queen.wait_any(
     queues text[],

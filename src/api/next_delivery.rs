@@ -1,6 +1,7 @@
 //! The SQL function `due_json`, which tells the sidecar when each of its long polls may find a message.
 
 use crate::broker::consume::next_delivery;
+use crate::broker::groups::activity;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -44,6 +45,9 @@ pub fn due_json(call: &Call, args: DueJsonArguments<'_>) -> Result<Datum> {
             Some(known) => known,
             None => queues.entry(queue_name.as_ref()).or_insert(queue::find(&tables, tenant, queue_name)?),
         };
+        if let Some(queue) = queue {
+            activity::note_by_name(&tables, queue, group);
+        }
         let next = match (queue, partition) {
             (Some(queue), None) => next_delivery::of_group(&tables, queue, group),
             (Some(queue), Some(partition)) => match partition::find(&tables, queue.qid, partition) {

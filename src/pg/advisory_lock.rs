@@ -42,6 +42,8 @@ pub enum Creation {
     Groups(i64),
     /// The right to create, change or drop one consumer group, identified by its queue's id and the hash of its name.
     Group(i64, u64),
+    /// Keeps a consumer group from being dropped as idle: transactions that use it take this lock in shared mode.
+    GroupInUse(i64),
     /// The exclusive right to check whether the consumer group with this id has so many recent dead letters that it
     /// must be paused.
     Count(i64),
@@ -68,6 +70,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::Timers => mix(4, 2),
         Creation::Restore => mix(4, 3),
         Creation::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
+        Creation::GroupInUse(gid) => mix(15, gid as u64),
         Creation::Count(gid) => mix(6, gid as u64),
         Creation::PartitionKey(qid) => mix(7, qid as u64),
         Creation::ParallelCursor(gid, pid) => mix(8, (gid as u64).rotate_left(36) ^ pid as u64),

@@ -20,6 +20,7 @@ pub mod lock_timeout;
 mod memory_context;
 pub mod privilege;
 pub mod procedure;
+pub mod rollback_times;
 pub mod row;
 mod scan_state;
 pub mod schedule;

@@ -3,7 +3,7 @@
 //! data that must survive a crash.
 #![allow(unsafe_code)]
 
-use crate::pg::{append_offers, change_log, schedule, waiters};
+use crate::pg::{append_offers, change_log, rollback_times, schedule, waiters};
 use pgrx::pg_sys;
 
 static mut NEXT_REQUEST: pg_sys::shmem_request_hook_type = None;
@@ -32,7 +32,12 @@ unsafe extern "C-unwind" fn request() {
             next();
         }
         pg_sys::RequestAddinShmemSpace(
-            waiters::size() + change_log::size() + append_offers::size() + schedule::size() + 640,
+            waiters::size()
+                + change_log::size()
+                + append_offers::size()
+                + schedule::size()
+                + rollback_times::size()
+                + 768,
         );
     }
 }
@@ -48,6 +53,7 @@ unsafe extern "C-unwind" fn startup() {
         change_log::attach(area(c"queen changes", change_log::size()));
         append_offers::attach(area(c"queen shared appends", append_offers::size()));
         schedule::attach(area(c"queen schedule", schedule::size()));
+        rollback_times::attach(area(c"queen rollbacks", rollback_times::size()));
     }
 }
 

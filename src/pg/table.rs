@@ -153,6 +153,13 @@ impl Table {
         }
     }
 
+    /// Deletes a row, unless another transaction has locked or deleted it.
+    pub fn delete_unless_locked(&self, tid: Tid) {
+        if self.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held {
+            self.delete(tid);
+        }
+    }
+
     /// Locks a row without changing it, until the transaction ends.
     pub fn lock(&self, tid: Tid, strength: Strength, if_locked: IfLocked) -> Lock {
         self.lock_row(tid, None, strength, if_locked)
@@ -282,7 +289,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 14],
+    slots: [OnceCell<RefCell<Table>>; 16],
 }
 
 macro_rules! tables {
@@ -320,5 +327,7 @@ impl Tables {
         11 parallel_cursor;
         12 delivery;
         13 compatible_release;
+        14 group_activity;
+        15 first_wait;
     }
 }

@@ -18,7 +18,7 @@ const fn layout(name: &'static CStr, columns: usize, indexes: &'static [&'static
     Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
-pub static LAYOUTS: [Layout; 14] = [
+pub static LAYOUTS: [Layout; 16] = [
     layout(c"queue", 5, &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
@@ -52,6 +52,8 @@ pub static LAYOUTS: [Layout; 14] = [
     layout(c"parallel_cursor", 6, &[c"parallel_cursor_gid_pid_seq_idx"]),
     layout(c"delivery", 10, &[c"delivery_gid_pid_due_at_idx", c"delivery_lease_id_idx"]),
     layout(c"compatible_release", 1, &[c"compatible_release_idx"]),
+    layout(c"group_activity", 2, &[c"group_activity_gid_at_idx"]),
+    layout(c"first_wait", 4, &[c"first_wait_group_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].

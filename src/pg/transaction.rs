@@ -160,8 +160,12 @@ pub fn old_snapshot() -> bool {
 /// Returns whether the transaction can do maintenance, such as compacting the dead letter statistics. Cleaning up
 /// queen's tables needs a transaction that may write, and whose queries see the latest commits.
 pub fn may_clean_up() -> bool {
+    !old_snapshot() && may_write()
+}
+
+pub fn may_write() -> bool {
     // SAFETY: `XactReadOnly` and `RecoveryInProgress` only read the state of this backend.
-    !old_snapshot() && unsafe { !pg_sys::XactReadOnly && !pg_sys::RecoveryInProgress() }
+    unsafe { !pg_sys::XactReadOnly && !pg_sys::RecoveryInProgress() }
 }
 
 /// Whether this library's commit callback runs after the commit callbacks of all other libraries.

@@ -297,7 +297,7 @@ impl AtWork {
 
 /// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
 /// Waiting consumers must poll for messages whose pop was rolled back, because a rollback does not wake them.
-const RECHECK: i64 = 1_000_000;
+pub const RECHECK: i64 = 1_000_000;
 
 /// Maximum time from the start of a lease until its row is written, in microseconds.
 const MAX_LEASE_DELAY: i64 = 1_000_000;

@@ -204,15 +204,6 @@ pub fn each_due<E>(
     Ok(())
 }
 
-/// Returns the group's delivery hints (rows of the table `ready`) whose `due_at` is at or before the time `since`.
-pub fn due_since(tables: &Tables, gid: i64, since: i64) -> Vec<Hint> {
-    let table = tables.ready().borrow();
-    let keys = [eq(1, Value::Int8(gid)), cmp(2, Compare::LessOrEqual, Value::Time(since))];
-    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    std::iter::from_fn(|| scan.forward().map(|row| Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) }))
-        .collect()
-}
-
 /// Returns the lowest group id from `gid` on that may have messages now or later, or `i64::MAX` if there is none, so
 /// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
 /// consumer group, that the caller would need without this function.

@@ -10,6 +10,8 @@ pub mod delivery;
 pub mod delivery_hint;
 pub mod dlq_event;
 pub mod dlq_tally;
+pub mod first_wait;
+pub mod group_activity;
 pub mod hold;
 pub mod maintenance_progress;
 pub mod newest_row;
@@ -32,6 +34,7 @@ pub mod version_history;
 pub fn rolled_back() {
     compatible_release::clear_cache();
     partition_cache::clear();
+    group_activity::rolled_back();
     delivery::forget_first_lease();
     scan_starts::forget();
     cursor::forget_places();

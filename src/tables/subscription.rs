@@ -22,6 +22,8 @@ pub enum Start {
     All,
     /// The group skips messages that existed when it subscribed.
     New,
+    /// Like `New`, for a group whose consumers have waited since this time.
+    NewSince(i64),
     /// The group starts with the first message that was stored at or after this time.
     At(i64),
 }
@@ -30,7 +32,7 @@ impl Start {
     pub fn mode(self) -> &'static str {
         match self {
             Start::All => "all",
-            Start::New => "new",
+            Start::New | Start::NewSince(_) => "new",
             Start::At(_) => "timestamp",
         }
     }
@@ -189,7 +191,7 @@ pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Su
     let gid = next_value(c"subscription_gid_seq");
     let start_at = match start {
         Start::All => BEGINNING,
-        Start::At(time) => time,
+        Start::At(time) | Start::NewSince(time) => time,
         Start::New => clock::now(),
     };
     let mut subscription =

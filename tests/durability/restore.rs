@@ -276,8 +276,8 @@ async fn hold_ends_without_the_tables_that_an_older_release_lacks() {
     let cluster = shared_cluster();
     let source = source(cluster).await;
     for newer in [
-        "compatible_release|version_history",
-        "compatible_release|version_history|count_history|delivery|parallel_cursor|timer",
+        "compatible_release|first_wait|version_history",
+        "compatible_release|first_wait|version_history|count_history|delivery|parallel_cursor|timer",
     ] {
         let file = cluster.pg_dump(&source, &[&format!("--exclude-table-data=queen.({newer})")]);
         let copy = cluster.empty_database();

@@ -258,9 +258,10 @@ async fn maintenance_drops_groups_that_do_not_pop_their_messages() {
     db.run("SELECT queen.maintain()").await;
     assert_eq!(db.rows(groups).await, all, "they have not been idle long enough");
 
+    db.age("q", 7200).await;
     db.run(
-        "UPDATE queen.ready r SET due_at = due_at - interval '2 hours'
-           FROM queen.subscription s WHERE s.gid = r.gid AND s.name <> 'behind'",
+        "UPDATE queen.group_activity a SET at = at - interval '2 hours'
+           FROM queen.subscription s WHERE s.gid = a.gid AND s.name <> 'behind'",
     )
     .await;
     assert_eq!(pop("named", ", partition => 'Default', auto_ack => true").await.ids, "a");
@@ -291,7 +292,8 @@ async fn maintenance_drops_groups_of_single_partitions_that_do_not_pop_their_mes
         db.run("SELECT queen.maintain()").await;
         assert_eq!(db.rows(groups).await, "gone slow up to date", "the messages have not waited long enough");
     }
-    db.run("UPDATE queen.cursor SET not_before = not_before - interval '2 hours'").await;
+    db.age("q", 7200).await;
+    db.run("UPDATE queen.group_activity SET at = at - interval '2 hours'").await;
     // Messages still wait for this group, but it pops.
     assert_eq!(pop("slow").await, "b");
     assert_eq!(pop("up to date").await, "b");
@@ -315,7 +317,7 @@ async fn maintenance_drops_only_idle_groups_of_parallel_partitions() {
     let lease = pop("done", ", batch => 2").await.lease;
     db.run(&format!("SELECT queen.ack_lease('{lease}')")).await;
     db.age("q", 7200).await;
-    db.run("UPDATE queen.ready SET due_at = due_at - interval '2 hours'").await;
+    db.run("UPDATE queen.group_activity SET at = at - interval '2 hours'").await;
     assert_eq!(pop("named", ", partition => 'Default', auto_ack => true").await.ids, "b");
     assert_eq!(pop("leased", ", partition => 'Default'").await.ids, "b");
     db.run("SELECT queen.maintain()").await;
@@ -348,7 +350,7 @@ async fn maintenance_keeps_a_group_that_pops_an_old_backlog_by_name() {
     db.pop("'q', 'g', subscription_mode => 'all'").await;
     db.push("q", "a b c").await;
     db.age("q", 7200).await;
-    db.run("UPDATE queen.ready SET due_at = due_at - interval '3 hours'").await;
+    db.run("UPDATE queen.group_activity SET at = at - interval '2 hours'").await;
     assert_eq!(db.pop("'q', 'g', partition => 'Default', auto_ack => true").await.ids, "a");
     db.run("SELECT queen.maintain()").await;
     assert_eq!(db.pop("'q', 'g', batch => 5").await.ids, "b c");

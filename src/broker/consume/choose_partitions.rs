@@ -3,7 +3,7 @@
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
 use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
-use crate::broker::groups::subscribe;
+use crate::broker::groups::{activity, subscribe};
 use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, Guard};
@@ -180,10 +180,10 @@ impl Search<'_> {
             return Ok(());
         };
         self.check_conflation(&group)?;
+        activity::note_use(self.tables, &queue, group.gid);
         if group.paused {
             return Ok(());
         }
-        delivery_hints::renew_for_active_group(self.tables, &queue, group.gid);
         let consumer = Consumer { tables: self.tables, queue: &queue, partition: &partition, group: &group };
         self.within_limit(&queue, &group, |pop| pop.claim(&consumer, FoundBy::Name).map(|_| ()))
     }
@@ -217,6 +217,7 @@ impl Search<'_> {
     fn of_queue(&mut self, queue: &Queue) -> Result<()> {
         let Some(group) = self.registered(queue) else { return Ok(()) };
         self.check_conflation(&group)?;
+        activity::note_use(self.tables, queue, group.gid);
         self.of_group(queue, &group)
     }
 

@@ -312,16 +312,3 @@ pub fn remove_of_queue(qid: i64) {
 pub fn remove_orphans() -> i64 {
     delivery_hint::delete_orphans()
 }
-
-/// Records that a group is active, so that maintenance does not drop it as idle (option `groupIdleSeconds`).
-/// Maintenance recognises an idle group by the age of its rows in the table `ready`, and pops that name a partition
-/// refresh these rows only through this function.
-pub fn renew_for_active_group(tables: &Tables, queue: &Queue, gid: i64) {
-    let idle_time = i64::from(queue.options.group_idle_seconds) * 1_000_000;
-    if idle_time > 0 {
-        let now = clock::now();
-        for hint in delivery_hint::due_since(tables, gid, now - idle_time / 10) {
-            postpone(tables, gid, &hint, clock::now());
-        }
-    }
-}

@@ -3,6 +3,7 @@
 //! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
 use crate::broker::consume::choose_partitions::Search;
+use crate::broker::groups::activity;
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;
 use crate::pg::table::Tables;
@@ -86,6 +87,7 @@ impl Search<'_> {
         for (_, group) in members.iter() {
             self.check_conflation(group)?;
         }
+        activity::note_all(self.tables, &members);
         let turn = TURN.get();
         TURN.set(turn.wrapping_add(1));
         let first = turn.checked_rem(members.len()).unwrap_or_default();
@@ -109,7 +111,11 @@ impl Search<'_> {
                 members = rest;
                 // Read the consumer group's row again, because the group may have been paused since the row was cached.
                 if let Some(group) = subscription::by_gid(self.tables, group.gid) {
+                    let batches = self.found.len();
                     self.of_group(queue, &group)?;
+                    if self.found.len() > batches {
+                        activity::note_use(self.tables, queue, group.gid);
+                    }
                 }
             }
         }

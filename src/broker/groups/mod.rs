@@ -1,6 +1,8 @@
 //! Creates, moves, pauses and drops consumer groups.
 
+pub mod activity;
 pub mod drop;
+pub mod idle;
 pub mod pause;
 pub mod seek;
 pub mod subscribe;

@@ -2,6 +2,7 @@
 //! no messages, so messages do not use up their retries while the group cannot process them.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
@@ -41,6 +42,7 @@ pub fn pause(tables: &Tables, queue: &Queue, group: &Subscription, reason: Optio
 pub fn resume(tables: &Tables, queue: &Queue, group: &Subscription) -> bool {
     let changed = subscription::resume(tables, group.gid);
     if changed {
+        activity::note_use(tables, queue, group.gid);
         // A concurrent push may have missed the group while its row was being replaced.
         delivery_hints::sweep(tables, group);
         transaction::require_durable();

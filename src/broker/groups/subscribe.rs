@@ -1,6 +1,7 @@
 //! The only module that creates consumer groups.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::index_scan::Visibility;
@@ -9,8 +10,8 @@ use crate::pg::worker::Worker;
 use crate::pg::{clock, database, transaction};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::segment;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
+use crate::tables::{first_wait, segment};
 use queen_core::names;
 
 /// Maximum number of partitions that a pop reads to report how many messages a new group skips.
@@ -61,7 +62,9 @@ pub fn for_pop(
 
 /// Returns the group that a seek moves. The caller sets the cursors of a new group, and writes its delivery hints.
 pub fn for_seek(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
-    find_or_lock(tables, queue, name).unwrap_or_else(|| create(tables, queue, name, new))
+    let group = find_or_lock(tables, queue, name).unwrap_or_else(|| create(tables, queue, name, new));
+    activity::note_use(tables, queue, group.gid);
+    group
 }
 
 /// Returns the group for which a message is cancelled. Creates the default group in a queue without groups, so that a
@@ -86,6 +89,14 @@ pub fn for_cancel(tables: &Tables, queue: &Queue, name: &str) -> Result<Option<S
     let more = if groups.len() > MAX_NAMED_GROUPS { " and others" } else { "" };
     let message = format!("only named consumer groups read queue \"{}\": {listed}{more}", names::cut(&queue.name, 64));
     Err(error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group."))
+}
+
+/// Records that a consumer waits for a group that does not exist. If the group's first pop asks for new messages only,
+/// it gets those since the first such wait. A transaction that cannot write records nothing.
+pub fn note_wait(tables: &Tables, tenant: u128, queue: &str, name: &str, at: i64) {
+    if name != QUEUE_MODE && transaction::may_write() && first_wait::find(tables, tenant, queue, name).is_none() {
+        first_wait::insert(tables, tenant, queue, name, at);
+    }
 }
 
 /// Returns the group, or locks its name if it does not exist.
@@ -119,6 +130,7 @@ pub fn in_worker(group: &str) {
 fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
     // The group's other pops find no messages until this transaction commits.
     transaction::wake_consumers(queue.qid);
+    first_wait::remove(tables, queue.tenant, Some(&queue.name), Some(name));
     subscription::create(tables, queue.qid, name, new)
 }
 
@@ -129,8 +141,8 @@ fn create_with_sweep(tables: &Tables, queue: &Queue, name: &str, new: NewSubscri
     group
 }
 
-/// Creates a group that skips the stored messages, and reports how many these are. After the clock was set back, some
-/// are dated in the future, so the group must skip them by offset.
+/// Creates a group that skips the messages stored before now or before its first wait, and reports how many these are.
+/// After the clock was set back, some are dated in the future, so the group must skip them by offset.
 fn create_at_end(
     tables: &Tables,
     queue: &Queue,
@@ -138,16 +150,18 @@ fn create_at_end(
     new: NewSubscription,
     named: Option<&Partition>,
 ) -> Subscription {
+    let waited_at = first_wait::find(tables, queue.tenant, &queue.name, name);
     let (mut skipped, mut ahead) = (0, Vec::new());
     let page_after = |pid: i64| partition::after(tables, queue.qid, pid, MAX_COUNTED_PARTITIONS);
     let mut page = if new.registered { page_after(0) } else { named.into_iter().cloned().collect() };
     loop {
         for Partition { pid, .. } in &page {
             let tail = segment::tail(tables, *pid, Visibility::CommittedNow);
-            if tail.written_at.is_some_and(|at| at > clock::now()) {
+            if waited_at.is_none() && tail.written_at.is_some_and(|at| at > clock::now()) {
                 ahead.push((*pid, tail.offset));
             }
-            skipped += tail.offset - segment::trimmed(tables, *pid);
+            let first_new = waited_at.and_then(|at| segment::first_since(tables, *pid, at));
+            skipped += first_new.map_or(tail.offset, |first| first - 1) - segment::trimmed(tables, *pid);
         }
         // If one message is dated in the future, any partition may have more.
         match page.last() {
@@ -165,6 +179,9 @@ fn create_at_end(
             queue.name.replace('\'', "''"),
             name.replace('\'', "''"),
         );
+    }
+    if let Some(at) = waited_at {
+        return create_with_sweep(tables, queue, name, NewSubscription { start: Start::NewSince(at), ..new });
     }
     let group = create(tables, queue, name, new);
     for (pid, end) in ahead {

@@ -1,6 +1,7 @@
 //! Creates queues with options, and changes the options of existing queues.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
@@ -57,6 +58,9 @@ pub fn configure(
         ));
     }
     queue::set_options(queue.qid, &options);
+    if options.group_idle_seconds != queue.options.group_idle_seconds {
+        activity::forget_queue(tables, queue.qid);
+    }
     audit(name, &queue.options, &options);
     announce(tables, &queue, &options);
     Ok(options)

@@ -1,13 +1,14 @@
 //! Drops a queue with all its data.
 
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::invalidation::queues_changed;
 use crate::pg::table::Tables;
 use crate::pg::{spi, transaction};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{dead_letter, dlq_event, partition, subscription, timer};
+use crate::tables::{dead_letter, dlq_event, first_wait, partition, subscription, timer};
 use queen_core::options::QueueOptions;
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
@@ -22,6 +23,7 @@ pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     // a due message into the queue takes its locks in the same order.
     let had_timers = timer::delete_of_queue(tenant, name);
     queue::lock_name(tables, tenant, name);
+    first_wait::remove(tables, tenant, Some(name), None);
     let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(had_timers) };
     drop_locked(tables, &queue);
     Ok(true)
@@ -35,6 +37,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
     // Dead letters that are created while the queue is being dropped are deleted at the end of this function.
     let mut records = dead_letter::purge(queue.tenant, &queue.name, None);
     subscription::lock_all_groups(queue.qid);
+    activity::forget_queue(tables, queue.qid);
     queues_changed();
     delivery_hints::remove_of_queue(queue.qid);
     position::remove_all(tables, &subscription::of_queue(tables, queue.qid));

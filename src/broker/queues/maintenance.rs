@@ -6,7 +6,7 @@
 
 use crate::broker::consume::delivery_hints;
 use crate::broker::dead_letters::plan;
-use crate::broker::groups::drop;
+use crate::broker::groups::idle;
 use crate::broker::position;
 use crate::broker::queues::retention::{self, EmptyPartition, Removed};
 use crate::error::Result;
@@ -18,7 +18,7 @@ use crate::pg::{clock, spi};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
-use crate::tables::{compatible_release, dlq_tally, queue};
+use crate::tables::{compatible_release, dlq_tally, group_activity, queue};
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -82,7 +82,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     }
     let mut removed = Removed::default();
     for queue in queue::of_tenant(tables, tenant)? {
-        drop::drop_idle(tables, &queue);
+        idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
     Ok(Some((removed, tidy())))
@@ -116,7 +116,7 @@ fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
     if after == 0 {
-        drop::drop_idle(&tables, &queue);
+        idle::drop_idle(&tables, &queue)?;
     }
     let empty_partition =
         if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
@@ -137,7 +137,7 @@ pub struct Tidied {
 /// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
 /// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
 fn tidy() -> Tidied {
-    let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows();
+    let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows() + group_activity::remove_orphans();
     merge_counters();
     dlq_tally::merge();
     let processed = delete_processed();

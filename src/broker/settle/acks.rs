@@ -2,6 +2,7 @@
 
 pub use super::failure::{Ack, refused};
 use super::{ordered, parallel};
+use crate::broker::groups::activity;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
 use crate::error::Result;
 use crate::pg::table::Tables;
@@ -42,6 +43,7 @@ pub fn apply(
     lease: Option<u128>,
     acks: &[Ack<'_>],
 ) -> Result<Vec<AckResult>> {
+    activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
     match position {
         Position::Unread => Ok(vec![refused(NO_CONSUMER); acks.len()]),
         Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks),

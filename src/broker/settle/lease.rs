@@ -5,6 +5,7 @@ use super::acks::{self, Ack, refused};
 use super::last_lease::{self, LeasedFrom};
 use super::{ordered, parallel};
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::broker::position::{self, Consumer, ConsumerRows};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
@@ -105,6 +106,7 @@ fn with_cursor<T>(
 ) -> Result<Option<T>> {
     let Some(rows) = ConsumerRows::find(tables, tenant, gid, pid)? else { return Ok(None) };
     let consumer = rows.consumer(tables);
+    activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
     Ok(consumer.lock_ordered_lease(lease).map(|cursor| change(&consumer, &cursor)))
 }
 

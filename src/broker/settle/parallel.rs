@@ -4,6 +4,7 @@
 use super::failure::{self, Ack, refused};
 use super::span::{Span, span_segments};
 use crate::broker::consume::delivery_hints;
+use crate::broker::groups::activity;
 use crate::broker::inspect::find_message;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows};
@@ -205,6 +206,7 @@ fn change_lease(
                 continue;
             }
             let Some(rows) = ConsumerRows::find(tables, tenant, delivery.gid, delivery.pid)? else { continue };
+            activity::note_use(tables, &rows.queue, rows.group.gid);
             match delivery::lock(tables, &delivery, if_locked) {
                 Lock::Held if !is_leased => continue,
                 Lock::Held => change(&rows.consumer(tables), &mut delivery),

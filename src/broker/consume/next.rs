@@ -1,0 +1,107 @@
+//! One turn of a consumer's loop: completes the previous batch, waits for messages, and pops them.
+
+use crate::broker::consume::choose_partitions::Search;
+use crate::broker::consume::claim::{Batch, ClaimRequest};
+use crate::broker::consume::wait::{Popped, Wait};
+use crate::broker::settle::lease;
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::pg::{clock, procedure, waiters};
+use crate::tables::queue::Queue;
+use crate::tables::subscription::Start;
+use queen_core::options::Interface;
+use std::cell::Cell;
+
+/// Time that a consumer reserves for acknowledging its messages before their lease ends, in microseconds.
+const LEASE_END_MARGIN: i64 = 250_000;
+const DEFAULT_GATHER_MS: i32 = 4;
+/// After a batch of at least this many messages, the default time to gather is halved, because even larger batches
+/// would save little CPU time.
+const LARGE_BATCH: i64 = 8;
+
+/// A queue that the last turn has emptied, so that this one should let messages accumulate before it pops.
+struct EmptiedQueue {
+    queue: Queue,
+    lease_end: i64,
+    /// Number of messages that the last turn has delivered.
+    messages: i64,
+}
+
+thread_local! {
+    static EMPTIED_QUEUE: Cell<Option<EmptiedQueue>> = const { Cell::new(None) };
+}
+
+pub struct Next {
+    pub tenant: u128,
+    pub queue: String,
+    pub group: String,
+    pub start: Start,
+    /// The lease to complete.
+    pub lease: Option<u128>,
+    pub batch: i32,
+    pub lease_seconds: Option<i32>,
+    pub gather_ms: Option<i32>,
+    pub end: i64,
+}
+
+impl Next {
+    /// Returns the new messages, converted by `render`, and the number of completed ones.
+    pub fn run<T>(&self, render: impl Fn(&[Batch]) -> Result<T>) -> Result<(Option<T>, Option<i64>)> {
+        let Next { tenant, end, .. } = *self;
+        let emptied = EMPTIED_QUEUE.take().filter(|last| last.queue.tenant == tenant && last.queue.name == self.queue);
+        let is_busy = emptied.as_ref().is_some_and(|last| last.messages >= LARGE_BATCH);
+        let default_ms = if is_busy { DEFAULT_GATHER_MS / 2 } else { DEFAULT_GATHER_MS };
+        let gather_ms = if self.batch > 1 { self.gather_ms.unwrap_or(default_ms) } else { 0 };
+        let wait = Wait { tenant, queues: vec![self.queue.clone()], group: self.group.clone(), end, gather_ms };
+        let (mut to_complete, mut completed) = (self.lease, None);
+        let mut complete = |tables: &Tables| -> Result<()> {
+            if let Some(lease) = to_complete.take() {
+                completed = Some(lease::complete(tables, tenant, lease)?);
+            }
+            Ok(())
+        };
+        let delivered = procedure::with_commits(|commits| {
+            if let Some(last) = emptied.as_ref().filter(|_| self.lease.is_some() && gather_ms > 0) {
+                let qid = last.queue.qid;
+                if waiters::another_gathers(qid, &self.group) {
+                    // Acknowledge the previous batch first, because this consumer may now sleep for a long time.
+                    commits.with_snapshot(|| complete(&Tables::default()))?;
+                    wait.gather(commits, qid);
+                } else {
+                    waiters::gather(qid, &self.group, i64::from(gather_ms), end.min(last.lease_end - LEASE_END_MARGIN));
+                }
+            }
+            wait.until_popped(commits, emptied.map(|last| last.queue.qid), |tables| {
+                complete(tables)?;
+                self.pop(tables, &render)
+            })
+        })?;
+        Ok((delivered, completed))
+    }
+
+    /// Pops one batch of messages, which may come from several partitions.
+    fn pop<T>(&self, tables: &Tables, render: impl Fn(&[Batch]) -> Result<T>) -> Result<Popped<T>> {
+        let request = ClaimRequest::new(self.batch, self.lease_seconds, false, None);
+        let any_number_of_partitions = 0;
+        let mut search = Search::new(tables, &self.group, request, self.start, any_number_of_partitions, None)?;
+        search.any(self.tenant, &self.queue, Interface::Sql)?;
+        if !search.has_group() {
+            return Ok(Popped::NoGroup);
+        }
+        let delivered: i64 = search.found.iter().map(|batch| batch.last - batch.first + 1).sum();
+        let (Some(first), Some(queue)) = (search.found.first(), search.queue) else { return Ok(Popped::Nothing) };
+        // A short batch does not prove that the queue is empty: messages of an expired lease are delivered one by one,
+        // and a concurrency limit also shortens batches.
+        let limits = queue.options.concurrency_limits();
+        let may_be_cut_short = first.attempt > 1 || limits.group > 0 || limits.partition > 0;
+        if delivered >= i64::from(self.batch) || may_be_cut_short {
+            // The queue may have more messages, and pushes wake nobody else while one consumer gathers.
+            waiters::wake_consumer(first.partition.qid, &self.group);
+        } else {
+            let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
+            let lease_end = clock::now() + i64::from(seconds) * 1_000_000;
+            EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end, messages: delivered }));
+        }
+        render(&search.found).map(Popped::Messages)
+    }
+}

@@ -1,0 +1,190 @@
+//! Lets a consumer sleep until its group may find messages. `wait`, `wait_any` and `next` share one loop.
+
+use crate::broker::consume::next_delivery;
+use crate::broker::groups::{activity, subscribe};
+use crate::broker::produce::timer;
+use crate::error::Result;
+use crate::pg::procedure::Commits;
+use crate::pg::table::Tables;
+use crate::pg::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
+use crate::pg::{clock, schedule, transaction};
+use crate::settings;
+use crate::tables::{queue, subscription};
+
+/// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
+/// whole CPU core.
+const EMPTY_POP_PAUSE_MS: i64 = 5;
+
+/// A consumer that waits. It owns the names, because the first commit may free the arguments of the procedure.
+pub struct Wait {
+    pub tenant: u128,
+    pub queues: Vec<String>,
+    pub group: String,
+    pub end: i64,
+    /// How long to let further messages accumulate after the first one. Needs a single queue.
+    pub gather_ms: i32,
+}
+
+/// An existing queue in which a waiting consumer may find messages.
+#[derive(Clone)]
+pub struct WatchedQueue {
+    pub name: String,
+    qid: i64,
+    /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
+    at: Option<i64>,
+    has_group: bool,
+}
+
+/// The outcome of one pop of [`Wait::until_popped`].
+pub enum Popped<T> {
+    Messages(T),
+    Nothing,
+    /// Another transaction is creating or dropping the group or the queue.
+    NoGroup,
+}
+
+impl Wait {
+    /// Calls `pop` whenever there may be messages, until it finds some or the time is up. `known_qid` saves a lookup,
+    /// and may be outdated.
+    pub fn until_popped<T>(
+        &self,
+        commits: &Commits,
+        known_qid: Option<i64>,
+        mut pop: impl FnMut(&Tables) -> Result<Popped<T>>,
+    ) -> Result<Option<T>> {
+        let pause = |ms: i64| Waiter::new(&[], &self.group).sleep(ms);
+        let (mut qid, mut was_ready) = (known_qid, false);
+        loop {
+            let began = clock::now();
+            let popped = commits.with_snapshot(|| {
+                let tables = Tables::default();
+                pop(&tables).inspect(|popped| {
+                    for queue in self.queues.iter().filter(|_| matches!(popped, Popped::NoGroup)) {
+                        subscribe::note_wait(&tables, self.tenant, queue, &self.group, began);
+                    }
+                })
+            })?;
+            match popped {
+                Popped::Messages(messages) => return Ok(Some(messages)),
+                _ if clock::now() >= self.end => return Ok(None),
+                _ => commits.commit(),
+            }
+            if matches!(popped, Popped::NoGroup) {
+                // Neither a rollback nor a new queue wakes this consumer.
+                pause(UNREGISTERED_SLEEP_MS);
+                continue;
+            }
+            if was_ready {
+                pause(EMPTY_POP_PAUSE_MS);
+            }
+            qid = self.until_ready(commits, qid.as_slice())?.first().map(|queue| queue.qid);
+            was_ready = qid.is_some();
+        }
+    }
+
+    /// Returns the queues in which the group may find a message, or none if the time is up. `known_qids` save a lookup,
+    /// and may be outdated.
+    pub fn until_ready(&self, commits: &Commits, known_qids: &[i64]) -> Result<Vec<WatchedQueue>> {
+        let mut next_timer = i64::MAX;
+        // The queues whose changes wake this backend.
+        let mut registered = known_qids.to_vec();
+        let mut waiter = Waiter::new(&registered, &self.group);
+        let mut woken_by_commit = false;
+        let mut last_check: Vec<WatchedQueue> = Vec::new();
+        loop {
+            // Without background workers, waiting consumers store the scheduled messages that are due.
+            if schedule::has_launcher() && settings::background_worker() && !schedule::lacks_worker_slot() {
+                next_timer = i64::MAX;
+            } else if next_timer == i64::MAX || next_timer <= clock::now() {
+                next_timer = fire_timers(commits, self.tenant);
+            }
+            let mut may_gather = self.gather_ms > 0 && !waiter.was_woken_by_consumer();
+            waiter.arm();
+            let existing = commits.with_snapshot(|| self.check())?;
+            let now = clock::now();
+            let mut ready: Vec<WatchedQueue> =
+                existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now)).cloned().collect();
+            // If the group or its queue was dropped, let the consumer pop, which subscribes the group again.
+            for before in last_check.iter().filter(|before| before.has_group) {
+                let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
+                if is_dropped && !ready.iter().any(|queue| queue.name == before.name) {
+                    ready.push(before.clone());
+                    may_gather = false;
+                }
+            }
+            if !ready.is_empty() && !woken_by_commit && !last_check.is_empty() {
+                waiter.wake_another();
+            }
+            if !ready.is_empty() || now >= self.end {
+                // A backend can have only one `Waiter`.
+                drop(waiter);
+                if let Some(queue) = ready.first().filter(|_| may_gather) {
+                    self.gather(commits, queue.qid);
+                }
+                return Ok(ready);
+            }
+            last_check.clone_from(&existing);
+            let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
+            if qids != registered {
+                drop(waiter);
+                waiter = Waiter::new(&qids, &self.group);
+                registered = qids;
+                // Check again, because a commit before this registration has not woken this backend.
+                continue;
+            }
+            let until = existing.iter().filter_map(|queue| queue.at).fold(self.end.min(next_timer), i64::min);
+            let mut sleep_ms = ((until - now + 999) / 1000).max(1);
+            if existing.len() < self.queues.len() {
+                // The creation of a queue does not wake this backend.
+                sleep_ms = sleep_ms.min(UNREGISTERED_SLEEP_MS);
+            }
+            commits.commit();
+            woken_by_commit = waiter.sleep(sleep_ms);
+        }
+    }
+
+    /// Commits, and lets messages accumulate, which only one consumer of a group does at a time. Takes three quarters
+    /// of `gather_ms`, because the oldest message has usually been waiting already.
+    pub fn gather(&self, commits: &Commits, qid: i64) {
+        commits.commit();
+        let has_backlog = waiters::sleep_while_another_gathers(qid, &self.group, self.end);
+        if !has_backlog {
+            waiters::gather(qid, &self.group, i64::from(self.gather_ms - self.gather_ms / 4), self.end);
+        }
+    }
+
+    /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
+    fn check(&self) -> Result<Vec<WatchedQueue>> {
+        let (tables, now) = (Tables::default(), clock::now());
+        let upto = (now + MAX_SLEEP_MS * 1000).min(self.end);
+        let mut existing = Vec::new();
+        for name in &self.queues {
+            let queue = queue::find(&tables, self.tenant, name)?;
+            let group = queue.as_ref().and_then(|queue| subscription::find(&tables, queue.qid, &self.group));
+            match queue.as_ref().zip(group.as_ref()) {
+                Some((queue, group)) => _ = activity::note(&tables, queue, group.gid),
+                None => subscribe::note_wait(&tables, self.tenant, name, &self.group, now),
+            }
+            let Some(queue) = queue else { continue };
+            let group = group.filter(|group| group.registered);
+            let at = match &group {
+                Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, upto),
+                None => next_delivery::of_new_waiting_group(&tables, &queue, &self.group),
+            };
+            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, has_group: group.is_some() });
+        }
+        // These records are queen's own, so the commit need not wait for the disk or a standby.
+        transaction::end_call();
+        Ok(existing)
+    }
+}
+
+/// Stores the tenant's scheduled messages that are due. Returns when to do that again.
+fn fire_timers(commits: &Commits, tenant: u128) -> i64 {
+    if !transaction::may_clean_up() {
+        return i64::MAX;
+    }
+    let next = commits.with_snapshot(|| timer::fire(Some(tenant)));
+    commits.commit();
+    clock::now() + (next.as_micros() as i64).min(MAX_SLEEP_MS * 1000)
+}

@@ -1,0 +1,64 @@
+//! Records that a group's consumers are alive, in queues with the option `groupIdleSeconds`. See [`super::idle`].
+
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::group_activity;
+use crate::tables::newest_row::NewestRowCache;
+use crate::tables::queue::Queue;
+use crate::tables::subscription::{self, Subscription};
+
+thread_local! {
+    /// The activity of each group that [`note_all`] has last seen.
+    static SEEN: NewestRowCache<i64> = const { NewestRowCache::new() };
+}
+
+/// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
+pub(super) fn max_lag(queue: &Queue) -> i64 {
+    i64::from(queue.options.group_idle_seconds) * 100_000
+}
+
+/// Records that the group is active now. Returns the stored time, or `None` if the queue keeps idle groups.
+pub fn note(tables: &Tables, queue: &Queue, gid: i64) -> Option<i64> {
+    if max_lag(queue) == 0 || !transaction::may_write() {
+        return None;
+    }
+    let now = clock::now();
+    group_activity::last(tables, gid).filter(|&at| now - at < max_lag(queue)).or_else(|| {
+        group_activity::insert(tables, gid, now);
+        Some(now)
+    })
+}
+
+/// Records that the group is active until this transaction ends.
+pub fn note_use(tables: &Tables, queue: &Queue, gid: i64) {
+    if note(tables, queue, gid).is_some() {
+        group_activity::mark_in_use(gid);
+    }
+}
+
+/// Like [`note`] for a pop from many queues, which cannot afford a lookup in each.
+pub fn note_all(tables: &Tables, groups: &[(Queue, Subscription)]) {
+    for (queue, Subscription { gid, .. }) in groups.iter().filter(|(queue, _)| max_lag(queue) > 0) {
+        if SEEN.with(|seen| seen.get(*gid)).is_none_or(|at| clock::now() - at >= max_lag(queue))
+            && let Some(at) = note(tables, queue, *gid)
+        {
+            SEEN.with(|seen| seen.set(*gid, at));
+        }
+    }
+}
+
+/// Like [`note`] for a group that may not exist.
+pub fn note_by_name(tables: &Tables, queue: &Queue, name: &str) {
+    if max_lag(queue) > 0
+        && let Some(group) = subscription::find(tables, queue.qid, name)
+    {
+        note(tables, queue, group.gid);
+    }
+}
+
+/// Deletes what is known about the groups of a queue, so that their idle time starts anew.
+pub fn forget_queue(tables: &Tables, qid: i64) {
+    for group in subscription::of_queue(tables, qid) {
+        group_activity::remove(tables, group.gid, 0);
+    }
+}

@@ -1,0 +1,55 @@
+//! Stores when consumer groups were last active. Consumers only insert rows, so that they never wait for each other.
+
+use crate::pg::advisory_lock::{Creation, share};
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Visibility, eq};
+use crate::pg::rollback_times;
+use crate::pg::row::{IfLocked, Tid};
+use crate::pg::table::Tables;
+use crate::tables::subscription;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+thread_local! {
+    /// The groups that the running transaction has used.
+    static USED: RefCell<BTreeSet<i64>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+/// Returns the group's last activity. Transactions that are open or have rolled back count, too.
+pub fn last(tables: &Tables, gid: i64) -> Option<i64> {
+    let table = tables.group_activity().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
+    let stored = scan.backward()?.int8(1);
+    Some(rollback_times::get(gid).map_or(stored, |at| at.max(stored)))
+}
+
+pub fn insert(tables: &Tables, gid: i64, at: i64) {
+    USED.with_borrow_mut(|used| used.insert(gid));
+    tables.group_activity().borrow().insert(&[Value::Int8(gid), Value::Time(at)]);
+}
+
+/// Shows until the transaction ends that it uses the group. Never waits.
+pub fn mark_in_use(gid: i64) {
+    USED.with_borrow_mut(|used| used.insert(gid));
+    share(Creation::GroupInUse(gid), IfLocked::Skip);
+}
+
+pub(super) fn rolled_back() {
+    USED.with_borrow(|used| used.iter().copied().for_each(rollback_times::set));
+}
+
+pub fn forget_transaction() {
+    USED.with_borrow_mut(BTreeSet::clear);
+}
+
+/// Deletes the group's rows, except the `kept` newest ones.
+pub fn remove(tables: &Tables, gid: i64, kept: usize) {
+    let table = tables.group_activity().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
+    let rows: Vec<Tid> = std::iter::from_fn(|| scan.backward().map(|row| row.tid)).skip(kept).collect();
+    rows.into_iter().for_each(|tid| table.delete_unless_locked(tid));
+}
+
+pub fn remove_orphans() -> i64 {
+    subscription::delete_rows_without_group("group_activity")
+}
