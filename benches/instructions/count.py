@@ -1,0 +1,88 @@
+"""Counts the instructions that a backend runs for a push, and for a pop with its ack. README.md has the method."""
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+CALLS = 100
+PUSH = {
+    1: """SELECT queen.push('q', '{"order": 1}')""",
+    100: """SELECT count(*) FROM queen.push_many('q', array_fill('{"order": 1}'::jsonb, '{100}'))""",
+}
+POP = "SELECT lease_id FROM queen.pop('q', batch => {batch}, lease_seconds => 3600) LIMIT 1"
+
+
+class Cluster:
+    """A new cluster of one PostgreSQL, in which single backends run without a postmaster."""
+
+    def __init__(self, bin_folder: Path, folder: Path) -> None:
+        """Create the cluster and the extension."""
+        self.bin_folder, self.folder = bin_folder, folder
+        if os.geteuid() == 0:
+            shutil.chown(folder, "postgres")
+        self.run([str(bin_folder / "initdb"), "--no-sync", "--locale=C", "--encoding=UTF8", "-D", "data"])
+        self.backend(["CREATE EXTENSION queen"])
+
+    def run(self, command: list[str], script: str = "") -> str:
+        """Run a program, as user postgres if this is root, and return its output."""
+        user = ["runuser", "-u", "postgres", "--"] if os.geteuid() == 0 else []
+        done = subprocess.run(user + command, cwd=self.folder, input=script, text=True, capture_output=True)
+        if done.returncode != 0:
+            raise SystemExit(f"{command[0]} failed:\n{done.stderr}")
+        return done.stdout + done.stderr
+
+    def backend(self, statements: list[str], wrapper: tuple[str, ...] = ()) -> str:
+        """Run each statement in its own transaction, and return the output."""
+        settings = ["shared_preload_libraries=queen", "fsync=off", "exit_on_error=on"]
+        postgres = [str(self.bin_folder / "postgres"), "--single", "-D", "data", *(f"--{one}" for one in settings)]
+        return self.run([*wrapper, *postgres, "postgres"], "".join(f"{one}\n" for one in statements))
+
+    def count(self, parallel: str) -> dict[str, int]:
+        """Return the instructions of each call in a queue with this value of the option `parallel`."""
+        options = f'{{"parallel": "{parallel}"}}'
+        setup = [f"SELECT queen.configure('q', '{options}')", PUSH[100], PUSH[100], POP.format(batch=1)]
+        self.backend([*setup, "SELECT queen.seek('q', '__QUEUE_MODE__', to_timestamp => '-infinity')"])
+        calls = {f"push, {batch}": PUSH[batch] for batch in PUSH}
+        calls |= {
+            f"pop and ack, {batch}": f"SELECT 1 / queen.ack_lease(lease_id) FROM ({POP.format(batch=batch)}) p"
+            for batch in PUSH
+        }
+        script = []
+        for n, call in enumerate(calls.values()):
+            # The first calls fill the caches. Callgrind writes a file whenever pg_backend_pid() is called.
+            script += [f"PREPARE c{n} AS {call}", *[f"EXECUTE c{n}"] * 10, "SELECT pg_backend_pid()"]
+            script += [*[f"EXECUTE c{n}"] * CALLS, "SELECT pg_backend_pid()"]
+        callgrind = ("valgrind", "--tool=callgrind", "--dump-before=pg_backend_pid", "--callgrind-out-file=counts")
+        self.backend(script, callgrind)
+        self.backend(["SELECT queen.drop_queue('q')"])
+        return {name: self.total(2 * n + 2) // CALLS for n, name in enumerate(calls)}
+
+    def total(self, part: int) -> int:
+        """Return the instructions in one of callgrind's files."""
+        found = re.search(r"^summary: (\d+)", (self.folder / f"counts.{part}").read_text(), re.MULTILINE)
+        if found is None:
+            raise SystemExit(f"callgrind's file counts.{part} has no summary")
+        return int(found[1])
+
+
+def main() -> None:
+    """Print a line for each call, with a column for each build."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("builds", nargs="+", type=Path, help="the bin folder of a PostgreSQL with queen installed")
+    rows: dict[str, list[int]] = {}
+    for build in parser.parse_args().builds:
+        with tempfile.TemporaryDirectory(prefix="queen-instructions-") as folder:
+            cluster = Cluster(build.resolve(), Path(folder))
+            for kind, parallel in (("parallel", "all"), ("ordered", "none")):
+                for call, instructions in cluster.count(parallel).items():
+                    rows.setdefault(f"{kind}: {call}", []).append(instructions)
+    for name, (first, *others) in rows.items():
+        print(f"{name:28}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
+
+
+if __name__ == "__main__":
+    main()
