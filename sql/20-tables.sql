@@ -157,13 +157,15 @@ CREATE TABLE queen.delivery (
     deferrals     integer NOT NULL,        -- how often a consumer gave them back without a failure
     failing_since timestamptz
 ) USING heap;
-CREATE INDEX delivery_gid_pid_due_at_idx ON queen.delivery (gid, pid, due_at);
-CREATE INDEX delivery_lease_id_idx ON queen.delivery (lease_id) WHERE lease_id IS NOT NULL;
+-- In a partition, the leases come before the messages that wait for a retry.
+CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
+-- Finds a lease by its id, and a message without a lease by its offset.
+CREATE INDEX delivery_lease_idx ON queen.delivery (lease_id, gid, pid, first_offset);
 
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
--- which have not been checked yet.
+-- which have not been checked yet. A hint at infinity marks a partition that is at partitionConcurrency.
 CREATE TABLE queen.ready (
     gid    bigint NOT NULL,
     due_at timestamptz NOT NULL,
@@ -435,7 +437,11 @@ CREATE TABLE queen.maintenance_progress (
     ended_at   timestamptz,                -- end of the last round
     spent      bigint NOT NULL DEFAULT 0,  -- duration of the current round so far, in microseconds
     last_spent bigint NOT NULL DEFAULT 0,  -- duration of the last round, in microseconds
-    tidied_at  timestamptz                 -- when unneeded rows were last deleted
+    tidied_at  timestamptz,                -- when unneeded rows were last deleted
+    checked_qid bigint NOT NULL DEFAULT 0, -- the search for lost delivery hints continues in this queue and group,
+    checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
+    checked_pid bigint NOT NULL DEFAULT 0,
+    lost_hints bigint NOT NULL DEFAULT 0   -- how many it has replaced
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

@@ -42,7 +42,7 @@ pub enum Compare {
     Greater,
 }
 
-/// Creates the condition that `column` (counted from 1) equals `value`.
+/// Creates the condition that `column` (counted from 1) equals `value`, or is NULL if `value` is.
 pub fn eq(column: i16, value: Value<'_>) -> Key<'_> {
     Key { column, compare: Compare::Equal, value }
 }
@@ -55,6 +55,7 @@ pub fn cmp(column: i16, compare: Compare, value: Value<'_>) -> Key<'_> {
 fn procedure(key: &Key<'_>) -> u32 {
     use Compare::*;
     match (&key.value, key.compare) {
+        (Value::Bool(_), Equal) => pg_sys::F_BOOLEQ,
         (Value::Int8(_), LessOrEqual) => pg_sys::F_INT8LE,
         (Value::Int8(_), Equal) => pg_sys::F_INT8EQ,
         (Value::Int8(_), GreaterOrEqual) => pg_sys::F_INT8GE,
@@ -63,6 +64,7 @@ fn procedure(key: &Key<'_>) -> u32 {
         (Value::Time(_), Equal) => pg_sys::F_TIMESTAMPTZ_EQ,
         (Value::Time(_), GreaterOrEqual) => pg_sys::F_TIMESTAMPTZ_GE,
         (Value::Time(_), Greater) => pg_sys::F_TIMESTAMPTZ_GT,
+        (Value::Uuid(_), LessOrEqual) => pg_sys::F_UUID_LE,
         (Value::Uuid(_), Equal) => pg_sys::F_UUID_EQ,
         (Value::Uuid(_), GreaterOrEqual) => pg_sys::F_UUID_GE,
         (Value::Text(_), Equal) => pg_sys::F_TEXTEQ,
@@ -85,6 +87,7 @@ pub struct Scan<'t> {
     table: &'t Table,
     /// PostgreSQL's data structures for this index scan, which are `None` only inside `Scan::drop`.
     state: Option<ScanState>,
+    visibility: Visibility,
     /// The snapshot that [`Visibility::LatestSnapshot`] uses.
     snapshot: Option<LatestSnapshot>,
 }
@@ -150,7 +153,8 @@ impl Drop for LatestSnapshot {
 
 impl Table {
     pub fn scan(&self, index: usize, keys: &[Key<'_>], visibility: Visibility) -> Scan<'_> {
-        Scan::new(self, index, keys, visibility)
+        let snapshot = (visibility == Visibility::LatestSnapshot).then(LatestSnapshot::take);
+        Scan::new(self, index, keys, visibility, snapshot)
     }
 
     /// Looks up a row by its index keys, and converts it with the closure `read`. Returns `None` if the index lookup
@@ -163,7 +167,13 @@ impl Table {
 }
 
 impl<'t> Scan<'t> {
-    fn new(table: &'t Table, index: usize, keys: &[Key<'_>], visibility: Visibility) -> Self {
+    fn new(
+        table: &'t Table,
+        index: usize,
+        keys: &[Key<'_>],
+        visibility: Visibility,
+        snapshot: Option<LatestSnapshot>,
+    ) -> Self {
         let mut state = table.idle_scan(index, keys.len()).unwrap_or_else(|| {
             // SAFETY: `Table` drops its scans before it closes the table and the indexes.
             unsafe { ScanState::open(table.rel, table.index(index), index, keys.len()) }
@@ -173,13 +183,17 @@ impl<'t> Scan<'t> {
             Visibility::IncludingUncommitted => pg_sys::SnapshotType::SNAPSHOT_DIRTY,
             Visibility::LatestSnapshot => pg_sys::SnapshotType::SNAPSHOT_ANY,
         };
-        let snapshot = (visibility == Visibility::LatestSnapshot).then(LatestSnapshot::take);
         // SAFETY: `index_rescan` copies the scan keys, and their values belong to the current memory context, which
         // lives longer than the scan.
         unsafe {
-            let mut entries = [pg_sys::ScanKeyData::default(); 4];
+            let mut entries = [pg_sys::ScanKeyData::default(); 5];
             for (entry, key) in entries.iter_mut().zip(keys) {
                 let collation = match key.value {
+                    Value::Null => {
+                        entry.sk_flags = (pg_sys::SK_ISNULL | pg_sys::SK_SEARCHNULL) as i32;
+                        entry.sk_attno = key.column;
+                        continue;
+                    }
                     Value::Text(_) => pg_sys::C_COLLATION_OID,
                     _ => pg_sys::Oid::INVALID,
                 };
@@ -197,7 +211,14 @@ impl<'t> Scan<'t> {
             let n = keys.len() as i32;
             pg_sys::index_rescan(state.desc, entries.as_mut_ptr(), n, std::ptr::null_mut(), 0);
         }
-        Scan { table, state: Some(state), snapshot }
+        Scan { table, state: Some(state), visibility, snapshot }
+    }
+
+    /// Ends this scan, and begins another one of the same table with the same visibility and snapshot.
+    pub fn then(mut self, index: usize, keys: &[Key<'_>]) -> Scan<'t> {
+        let (table, visibility, snapshot) = (self.table, self.visibility, self.snapshot.take());
+        drop(self);
+        Scan::new(table, index, keys, visibility, snapshot)
     }
 
     fn step(&mut self, direction: pg_sys::ScanDirection::Type) -> Option<Row<'_>> {

@@ -8,7 +8,7 @@ use pgrx::pg_sys::{self, Datum};
 pub type Tid = pg_sys::ItemPointerData;
 
 /// Returns the number of the page that contains the row at `tid`.
-pub(super) fn block_of(tid: Tid) -> pg_sys::BlockNumber {
+pub fn block_of(tid: Tid) -> pg_sys::BlockNumber {
     u32::from(tid.ip_blkid.bi_hi) << 16 | u32::from(tid.ip_blkid.bi_lo)
 }
 

@@ -50,7 +50,7 @@ pub static LAYOUTS: [Layout; 16] = [
     ),
     layout(c"dlq_tally_filed", 13, &[]),
     layout(c"parallel_cursor", 6, &[c"parallel_cursor_gid_pid_seq_idx"]),
-    layout(c"delivery", 10, &[c"delivery_gid_pid_due_at_idx", c"delivery_lease_id_idx"]),
+    layout(c"delivery", 10, &[c"delivery_partition_idx", c"delivery_lease_idx"]),
     layout(c"compatible_release", 1, &[c"compatible_release_idx"]),
     layout(c"group_activity", 2, &[c"group_activity_gid_at_idx"]),
     layout(c"first_wait", 4, &[c"first_wait_group_idx"]),

@@ -5,13 +5,18 @@
 use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::{Table, Tables};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
-use queen_core::id::{lease_id, unix_micros};
-use queen_core::scan_start::ScanStart;
-use std::cell::Cell;
+use queen_core::id::lease_id;
+
+/// The index on group, partition, `lease_id IS NULL` and `due_at`.
+pub(super) const BY_PARTITION: usize = 0;
+/// The index on lease id, group, partition and first offset.
+pub(super) const BY_LEASE: usize = 1;
+const LEASED: Value<'_> = Value::Bool(false);
+const RESTING: Value<'_> = Value::Bool(true);
 
 /// The offsets of consecutive messages that a group has received together, and the state of their delivery. Times are
 /// microseconds since 2000-01-01 UTC.
@@ -73,8 +78,18 @@ impl Delivery {
     }
 }
 
-fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
-    let mut delivery = scan.forward().map(|row| Delivery {
+/// Returns the keys of a partition's leases, expired or not.
+pub(super) fn leases_in(gid: i64, pid: i64) -> [Key<'static>; 3] {
+    [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, LEASED)]
+}
+
+pub(super) fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
+    let delivery = scan.forward().map(|row| from_row(&row))?;
+    Some(Delivery { is_own: scan.is_own(), ..delivery })
+}
+
+fn from_row(row: &Row<'_>) -> Delivery {
+    Delivery {
         gid: row.int8(0),
         pid: row.int8(1),
         due_at: row.int8(2),
@@ -87,9 +102,7 @@ fn read(scan: &mut Scan<'_>) -> Option<Delivery> {
         failing_since: row.opt_int8(9),
         is_own: false,
         tid: Some(row.tid),
-    })?;
-    delivery.is_own = scan.is_own();
-    Some(delivery)
+    }
 }
 
 /// Stores a delivery, and returns its `due_at`. That is the current time instead of one that is long past, because the
@@ -149,7 +162,7 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
 
 /// Returns the rows that list a lease's messages, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
-    all(tables, 1, &[eq(1, Value::Uuid(lease))])
+    all(tables, BY_LEASE, &[eq(1, Value::Uuid(lease))])
 }
 
 /// Returns whether a pop, committed or not, has leased one of these messages again since their lease has expired.
@@ -158,7 +171,7 @@ pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
     let from = lease_id(clock::to_unix(expired.due_at), 0, 0);
     let table = tables.delivery().borrow();
     let mut scan =
-        table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], Visibility::IncludingUncommitted);
+        table.scan(BY_LEASE, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], Visibility::IncludingUncommitted);
     std::iter::from_fn(|| read(&mut scan)).any(|other| {
         (other.gid, other.pid) == (expired.gid, expired.pid)
             && other.lease != expired.lease
@@ -168,24 +181,34 @@ pub fn is_leased_again(tables: &Tables, expired: &Delivery) -> bool {
 
 /// Returns a consumer group's deliveries in one partition, in the order in which transactions must lock them.
 pub fn of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
-    all(tables, 0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
+    all(tables, BY_PARTITION, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))])
 }
 
 /// Returns the committed delivery that contains the offset.
 pub fn holding(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Delivery> {
-    of_partition(tables, gid, pid).into_iter().find(|one| one.contains(offset))
+    let table = tables.delivery().borrow();
+    let upto = cmp(4, Compare::LessOrEqual, Value::Int8(offset));
+    let resting = [eq(1, Value::Null), eq(2, Value::Int8(gid)), eq(3, Value::Int8(pid)), upto];
+    let mut scan = table.scan(BY_LEASE, &resting, Visibility::LatestSnapshot);
+    // Deliveries do not overlap, so only the last one that begins by the offset can contain it.
+    let nearest = scan.backward().map(|row| from_row(&row)).filter(|one| one.contains(offset));
+    nearest.map(|one| Delivery { is_own: scan.is_own(), ..one }).or_else(|| {
+        let mut scan = scan.then(BY_PARTITION, &leases_in(gid, pid));
+        std::iter::from_fn(|| read(&mut scan)).find(|one| one.contains(offset))
+    })
 }
 
 /// Returns a group's committed deliveries with a live lease, in the order in which transactions must lock them.
 pub fn leased(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     let now = clock::now();
-    of_partition(tables, gid, pid).into_iter().filter(|one| one.is_leased(now)).collect()
+    all(tables, BY_PARTITION, &leases_in(gid, pid)).into_iter().filter(|one| one.is_leased(now)).collect()
 }
 
 /// Returns the deliveries that other open transactions have written.
 pub fn uncommitted(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
     let table = tables.delivery().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::IncludingUncommitted);
+    let mut scan =
+        table.scan(BY_PARTITION, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::IncludingUncommitted);
     let mut found = Vec::new();
     while let Some(delivery) = read(&mut scan) {
         found.extend(matches!(scan.in_progress(), Some(InProgress::Insert(_))).then_some(delivery));
@@ -197,16 +220,18 @@ pub fn uncommitted(tables: &Tables, gid: i64, pid: i64) -> Vec<Delivery> {
 /// the current transaction has created, because they cannot expire before it ends.
 pub fn earliest(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))], Visibility::LatestSnapshot);
-    std::iter::from_fn(|| read(&mut scan)).find(|one| !(one.is_own && one.lease.is_some())).map(|one| one.due_at)
+    let mut scan = table.scan(BY_PARTITION, &leases_in(gid, pid), Visibility::LatestSnapshot);
+    let lease = std::iter::from_fn(|| read(&mut scan)).find(|one| !one.is_own);
+    let mut scan = scan.then(BY_PARTITION, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, RESTING)]);
+    lease.into_iter().chain(read(&mut scan)).map(|one| one.due_at).min()
 }
 
 /// Returns the lowest offset among a group's messages whose lease or retry pause ends after `time`.
 pub fn first_due_after(tables: &Tables, gid: i64, pid: i64, time: i64) -> Option<i64> {
     let table = tables.delivery().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(3, Compare::Greater, Value::Time(time))];
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), cmp(4, Compare::Greater, Value::Time(time))];
     let first = |visibility| {
-        let mut scan = table.scan(0, &keys, visibility);
+        let mut scan = table.scan(BY_PARTITION, &keys, visibility);
         std::iter::from_fn(|| read(&mut scan)).map(|delivery| delivery.first).min()
     };
     // Scan twice, because a snapshot hides uncommitted leases, and a scan without one can miss a lease being renewed.
@@ -236,120 +261,36 @@ pub struct Due {
 pub fn due(tables: &Tables, gid: i64, pid: i64, now: i64, limit: usize) -> Due {
     let mut bounded = BoundedScan::begin(Scanned::Deliveries { gid, pid });
     let table = tables.delivery().borrow();
-    let keys = [
-        eq(1, Value::Int8(gid)),
-        eq(2, Value::Int8(pid)),
-        cmp(3, Compare::GreaterOrEqual, Value::Time(bounded.from())),
-        cmp(3, Compare::LessOrEqual, Value::Time(now)),
-    ];
-    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    let mut due = Due::default();
-    while let Some(delivery) = read(&mut scan) {
-        bounded.saw(delivery.due_at);
-        match scan.in_progress() {
-            // Skip messages that this transaction itself has delivered, because their lease is valid until the
-            // transaction ends.
-            _ if delivery.is_own && delivery.lease.is_some() => due.more = true,
-            Some(InProgress::Insert(_) | InProgress::Delete(_)) => due.more = true,
-            None if due.deliveries.len() == limit => {
+    let (from, mut due) = (bounded.from(), Due::default());
+    // Read the leases first, so that a message that is released meanwhile is not missed.
+    for kind in [LEASED, RESTING] {
+        let keys = [
+            eq(1, Value::Int8(gid)),
+            eq(2, Value::Int8(pid)),
+            eq(3, kind),
+            cmp(4, Compare::GreaterOrEqual, Value::Time(from)),
+            cmp(4, Compare::LessOrEqual, Value::Time(now)),
+        ];
+        let mut scan = table.scan(BY_PARTITION, &keys, Visibility::IncludingUncommitted);
+        let enough = due.deliveries.len().saturating_add(limit);
+        while let Some(delivery) = read(&mut scan) {
+            bounded.saw(delivery.due_at);
+            // A lease of this transaction is valid until it ends.
+            if (delivery.is_own && delivery.lease.is_some()) || scan.in_progress().is_some() {
+                due.more = true;
+            } else if due.deliveries.len() == enough {
                 due.more = true;
                 break;
+            } else {
+                due.deliveries.push(delivery);
             }
-            None => due.deliveries.push(delivery),
         }
     }
+    due.deliveries.sort_by_key(|one| one.due_at);
+    due.more |= due.deliveries.len() > limit;
+    due.deliveries.truncate(limit);
     bounded.end();
     due
-}
-
-/// How many messages the consumers of a group are processing in a partition.
-#[derive(Clone, Copy)]
-struct AtWorkInPartition {
-    pid: i64,
-    messages: i64,
-    /// The earliest time at which a lease expires, or at which to check whether an uncommitted pop has rolled back.
-    next_end: i64,
-}
-
-/// How many messages a group is processing in each partition, sorted by partition id.
-pub struct AtWork(Vec<AtWorkInPartition>);
-
-impl AtWork {
-    /// Returns how many more messages the group may take before it reaches the concurrency limit `limit`. The
-    /// concurrency limit applies to the partition `pid`, or to the whole queue if `pid` is `None`.
-    pub fn free(&self, limit: i32, pid: Option<i64>) -> i64 {
-        i64::from(limit) - self.of(pid).map(|one| one.messages).sum::<i64>()
-    }
-
-    /// Returns the next time at which the group may drop below its limit of messages in progress.
-    pub fn next_end(&self, pid: Option<i64>) -> Option<i64> {
-        self.of(pid).map(|one| one.next_end).min()
-    }
-
-    fn of(&self, pid: Option<i64>) -> impl Iterator<Item = &AtWorkInPartition> {
-        let range = match pid {
-            Some(pid) => self.0.partition_point(|one| one.pid < pid)..self.0.partition_point(|one| one.pid <= pid),
-            None => 0..self.0.len(),
-        };
-        self.0[range].iter()
-    }
-}
-
-/// Interval at which a waiting consumer checks whether another transaction's pop was rolled back, in microseconds.
-/// Waiting consumers must poll for messages whose pop was rolled back, because a rollback does not wake them.
-pub const RECHECK: i64 = 1_000_000;
-
-/// Maximum time from the start of a lease until its row is written, in microseconds.
-const MAX_LEASE_DELAY: i64 = 1_000_000;
-
-thread_local! {
-    /// Where the next scan for leases starts. Lease ids begin with the time of their pop.
-    static FIRST_LEASE: Cell<ScanStart> = Cell::default();
-}
-
-pub fn forget_first_lease() {
-    FIRST_LEASE.take();
-}
-
-/// Counts the messages that the consumers of a group are processing, including messages whose pop or acknowledgment is
-/// not committed yet.
-pub fn at_work(tables: &Tables, gid: i64) -> AtWork {
-    let now = clock::now();
-    let start = FIRST_LEASE.get().begin(now);
-    let from = lease_id(clock::to_unix(start.from), 0, 0);
-    let mut first = now - MAX_LEASE_DELAY;
-    let mut found = Vec::new();
-    let table = tables.delivery().borrow();
-    // Scan the table `delivery` twice, because a scan without a snapshot may miss a lease that is being renewed, and a
-    // scan with a snapshot misses leases that are not committed yet.
-    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
-        let mut scan = table.scan(1, &[cmp(1, Compare::GreaterOrEqual, Value::Uuid(from))], visibility);
-        while let Some(delivery) = read(&mut scan) {
-            let is_open = delivery.is_own || scan.in_progress().is_some();
-            if is_open || delivery.due_at > now {
-                first = first.min(delivery.lease.and_then(unix_micros).map_or(first, clock::from_unix) - 1);
-                if delivery.gid == gid {
-                    let end = if is_open { now + RECHECK } else { delivery.due_at };
-                    found.push((delivery.pid, delivery.first, delivery.last, end));
-                }
-            }
-        }
-    }
-    FIRST_LEASE.set(start.end(first, clock::now()));
-
-    found.sort_unstable();
-    let of_partition = |deliveries: &[(i64, i64, i64, i64)]| {
-        let mut counted = AtWorkInPartition { pid: deliveries[0].0, messages: 0, next_end: i64::MAX };
-        let mut upto = i64::MIN;
-        for &(_, first, last, end) in deliveries {
-            // Count each message once, even if two row versions of its delivery were read.
-            counted.messages += (last - upto.max(first - 1)).max(0);
-            counted.next_end = counted.next_end.min(end);
-            upto = upto.max(last);
-        }
-        counted
-    };
-    AtWork(found.chunk_by(|a, b| a.0 == b.0).map(of_partition).collect())
 }
 
 /// Deletes the deliveries of consumer groups and partitions that no longer exist.

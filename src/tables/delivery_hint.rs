@@ -3,7 +3,7 @@
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Strength, Tid};
+use crate::pg::row::{IfLocked, Row, Strength, Tid, block_of};
 use crate::pg::table::Tables;
 use crate::pg::{clock, spi};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
@@ -18,6 +18,9 @@ const LOOKUP_TIME: i64 = 5;
 /// How many microseconds ahead [`earliest_of_all`] searches for a group's next messages if an unlimited search is too
 /// slow.
 const SHORT_RANGE: i64 = 1_000_000;
+
+/// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
+pub const PARKED: i64 = i64::MAX;
 
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
@@ -36,6 +39,10 @@ pub struct Hint {
     /// The id of the partition that may have messages, or a negative number if pops must search many partitions (see
     /// [`Hint::sweep_after`]).
     pub pid: i64,
+}
+
+fn from_row(row: Row<'_>) -> Hint {
+    Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) }
 }
 
 impl Hint {
@@ -159,7 +166,9 @@ pub fn each_due<E>(
 ) -> Result<(), E> {
     let mut limit = 8;
     let mut scan = BoundedScan::begin(Scanned::Hints { gid });
-    let mut from = (scan.from(), i64::MIN);
+    let mut from = (scan.from(), i64::MIN, 0, 0);
+    // The index sorts equal hints by their place in the table.
+    let place = |hint: &Hint| (hint.due_at, hint.pid, block_of(hint.tid), hint.tid.ip_posid);
     let mut enough = false;
     let mut is_oldest = true;
     while !enough {
@@ -173,20 +182,20 @@ pub fn each_due<E>(
             ];
             let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
             while page.len() < limit {
-                let Some(hint) = scan.forward().map(|row| Hint { tid: row.tid, due_at: row.int8(1), pid: row.int8(2) })
-                else {
+                let Some(hint) = scan.forward().map(from_row) else {
                     break;
                 };
-                if (hint.due_at, hint.pid) > from || from.1 == i64::MIN {
+                if place(&hint) > from {
                     page.push((hint, scan.in_progress()));
                 }
             }
         }
         let Some((last, _)) = page.last() else { break };
-        from = (last.due_at, last.pid);
+        from = place(last);
         scan.saw(page[0].0.due_at);
         let short = page.len() < limit;
-        limit = 64;
+        // Each page passes the earlier hints of its first time again, so pages grow.
+        limit = (limit * 2).max(64);
         let read = page.len();
         for (n, (hint, in_progress)) in page.into_iter().enumerate() {
             let others_wait = n + 1 < read || !short;
@@ -259,7 +268,7 @@ pub fn earliest_after(tables: &Tables, gid: i64, after: i64, upto: i64) -> Optio
     let keys = [
         eq(1, Value::Int8(gid)),
         cmp(2, Compare::Greater, Value::Time(after)),
-        cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+        cmp(2, Compare::LessOrEqual, Value::Time(upto.min(PARKED - 1))),
     ];
     table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(1))
 }
@@ -277,7 +286,7 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
         let keys = [
             eq(1, Value::Int8(gid)),
             cmp(2, Compare::GreaterOrEqual, Value::Time(hint_scan.from())),
-            cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto.min(PARKED - 1))),
         ];
         let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
         while let Some(due_at) = scan.forward().map(|row| row.int8(1)) {
@@ -292,4 +301,60 @@ pub fn earliest(tables: &Tables, gid: i64, upto: i64) -> Option<i64> {
     }
     hint_scan.end();
     found
+}
+
+/// Returns the first `limit` hints, committed or not, with a time in `from..=upto`, of one partition or of all. Each comes
+/// with whether another transaction is changing it.
+pub fn between(
+    tables: &Tables,
+    gid: i64,
+    (from, upto): (i64, i64),
+    pid: Option<i64>,
+    limit: usize,
+) -> Vec<(Hint, bool)> {
+    let table = tables.ready().borrow();
+    let mut keys = vec![eq(1, Value::Int8(gid))];
+    if from == upto {
+        keys.push(eq(2, Value::Time(from)));
+    } else {
+        keys.extend([
+            cmp(2, Compare::GreaterOrEqual, Value::Time(from)),
+            cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+        ]);
+    }
+    keys.extend(pid.map(|pid| eq(3, Value::Int8(pid))));
+    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+    let next = || {
+        let hint = scan.forward().map(from_row)?;
+        Some((hint, scan.in_progress().is_some()))
+    };
+    std::iter::from_fn(next).take(limit).collect()
+}
+
+/// Removes the partitions from the sorted `pids` to which a hint or a sweep, committed or not, leads by the time `upto`.
+pub fn keep_unhinted(tables: &Tables, gid: i64, upto: i64, pids: &mut Vec<i64>) {
+    let table = tables.ready().borrow();
+    // Only a scan with a snapshot is sure to find a hint that is being replaced.
+    for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let (Some(&first), Some(&last)) = (pids.first(), pids.last()) else { return };
+        for (lowest, highest) in [(first, last), (i64::MIN, -1)] {
+            let keys = [
+                eq(1, Value::Int8(gid)),
+                cmp(2, Compare::LessOrEqual, Value::Time(upto)),
+                cmp(3, Compare::GreaterOrEqual, Value::Int8(lowest)),
+                cmp(3, Compare::LessOrEqual, Value::Int8(highest)),
+            ];
+            let mut scan = table.scan(0, &keys, visibility);
+            while let Some(hint) = scan.forward().map(from_row) {
+                match (hint.sweep_after(), pids.binary_search(&hint.pid)) {
+                    (Some(after), _) => pids.retain(|&pid| pid <= after),
+                    (None, Ok(at)) => _ = pids.remove(at),
+                    (None, Err(_)) => {}
+                }
+                if pids.is_empty() {
+                    return;
+                }
+            }
+        }
+    }
 }

@@ -13,6 +13,7 @@ pub mod dlq_tally;
 pub mod first_wait;
 pub mod group_activity;
 pub mod hold;
+pub mod lease_count;
 pub mod maintenance_progress;
 pub mod newest_row;
 pub mod parallel_cursor;
@@ -35,7 +36,7 @@ pub fn rolled_back() {
     compatible_release::clear_cache();
     partition_cache::clear();
     group_activity::rolled_back();
-    delivery::forget_first_lease();
+    lease_count::forget();
     scan_starts::forget();
     cursor::forget_places();
     parallel_cursor::forget_places();

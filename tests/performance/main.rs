@@ -8,6 +8,7 @@ mod dedup;
 mod groups;
 mod maintain;
 mod memory;
+mod parallel;
 mod partitions;
 mod poison;
 mod queues;

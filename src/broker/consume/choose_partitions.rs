@@ -2,7 +2,7 @@
 //! [`crate::broker::consume::matching_queues`] finds the queues.
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
-use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
+use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL, IfLeased};
 use crate::broker::groups::{activity, subscribe};
 use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
@@ -10,8 +10,7 @@ use crate::pg::advisory_lock::{Creation, Guard};
 use crate::pg::clock;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
-use crate::tables::delivery;
-use crate::tables::delivery_hint::{self, DueHint, Hint};
+use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
@@ -136,7 +135,8 @@ impl Search<'_> {
             return pop(self);
         }
         let _turn = Guard::exclusive(Creation::Concurrency(group.gid), IfLocked::Wait);
-        let withheld = self.request.budget.withhold_above(delivery::at_work(self.tables, group.gid).free(limit, None));
+        let free = self.request.room(self.tables, group.gid, None, limit).unwrap_or(0);
+        let withheld = self.request.budget.withhold_above(free);
         let popped = if self.is_complete() { Ok(()) } else { pop(self) };
         self.request.budget.messages += withheld;
         popped
@@ -232,17 +232,9 @@ impl Search<'_> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
         let mut handled: HashMap<i64, bool> = HashMap::new();
-        let limit = if self.request.auto_ack { 0 } else { queue.options.concurrency_limits().partition };
-        let (mut skipped, mut at_work) = (0, None);
+        let mut skipped = 0;
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
-            // Count the leases once for all partitions, because a claim would count them for each.
-            if limit > 0 && !due.is_oldest {
-                let at_work = at_work.get_or_insert_with(|| delivery::at_work(tables, group.gid));
-                if at_work.free(limit, Some(hint.pid)) <= 0 {
-                    return Ok(true);
-                }
-            }
             match (hint.sweep_after(), handled.get(&hint.pid)) {
                 (Some(after), _) if due.in_progress.is_some() => self.sweep_beside_other(queue, group, after)?,
                 (Some(after), _) => self.sweep(queue, group, hint, after)?,
@@ -252,8 +244,19 @@ impl Search<'_> {
                     handled.extend(self.follow_hint(queue, group, due, &mut skipped)?.map(|has| (hint.pid, has)))
                 }
             }
-            Ok(!self.is_complete())
-        })
+            Ok::<_, Error>(!self.is_complete())
+        })?;
+        // `auto_ack` leases nothing, so it also reads the partitions that are hidden because they are at their limit.
+        if self.request.auto_ack && queue.options.concurrency_limits().partition > 0 && !self.is_complete() {
+            for (hint, _) in delivery_hint::between(tables, group.gid, (PARKED, PARKED), None, usize::MAX) {
+                if !self.is_complete()
+                    && let Some(partition) = &partition::by_pid(tables, hint.pid)
+                {
+                    self.try_claim(&Consumer { tables, queue, partition, group }, FoundBy::Name)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
@@ -279,14 +282,26 @@ impl Search<'_> {
             // Another transaction is changing the hint. It has the partition to itself, unless that is shared.
             return Ok((consumer.may_share() && self.try_claim(consumer, FoundBy::Name)?.0).then_some(false));
         }
-        let (has_found, revisit) =
-            self.try_claim(consumer, FoundBy::Hint(due, delivery_hints::if_leased(hint, *skipped)))?;
+        let (if_leased, found_before) = (delivery_hints::if_leased(hint, *skipped), self.found.len());
+        let (has_found, revisit) = self.try_claim(consumer, FoundBy::Hint(due, if_leased))?;
+        let again = self.found[found_before..].iter().filter(|batch| batch.attempt > 1 || batch.deferrals > 0).count();
+        let has_hint_to_update = matches!(revisit, Revisit::Soon | Revisit::Never);
+        if again > 0
+            && due.others_wait
+            && has_hint_to_update
+            && delivery_hints::merge_due(tables, group.gid, due, again)
+        {
+            return Ok(Some(false));
+        }
         match revisit {
             Revisit::Arranged => return Ok(Some(!self.request.auto_ack)),
             Revisit::At(time) => return Ok(delivery_hints::postpone(tables, group.gid, hint, time).then_some(true)),
             Revisit::Never => _ = delivery_hints::remove_followed(tables, hint),
             Revisit::Soon if has_found => delivery_hints::end_turn(tables, group.gid, hint),
-            Revisit::Soon => *skipped += 1,
+            Revisit::WhenFree if if_leased == IfLeased::MoveHint => {
+                return Ok(delivery_hints::park(consumer, hint).then_some(true));
+            }
+            Revisit::Soon | Revisit::WhenFree => *skipped += 1,
         }
         Ok(has_found.then_some(false))
     }
@@ -309,7 +324,9 @@ impl Search<'_> {
                 // The push that creates a partition may have run before the group existed.
                 let consumer = Consumer { tables, queue, partition, group };
                 match if *is_uncommitted { Revisit::Soon } else { self.try_claim(&consumer, FoundBy::Sweep)?.1 } {
-                    Revisit::Soon => delivery_hints::add(tables, group, partition.pid, clock::now()),
+                    Revisit::Soon | Revisit::WhenFree => {
+                        delivery_hints::add(tables, group, partition.pid, clock::now())
+                    }
                     Revisit::At(time) => delivery_hints::add(tables, group, partition.pid, time),
                     Revisit::Never | Revisit::Arranged => {}
                 }

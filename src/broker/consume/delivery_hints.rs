@@ -25,7 +25,8 @@ use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::delivery_hint::{self, DueHint, Hint};
+use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
+use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::queue::Queue;
 use crate::tables::segment;
 use crate::tables::subscription::{self, Subscription};
@@ -236,6 +237,8 @@ pub fn postpone(tables: &Tables, gid: i64, hint: &Hint, time: i64) -> bool {
 
 /// Leases that end within the same interval, in microseconds, share one hint at its end.
 const SHARED_HINT_INTERVAL: i64 = 100_000;
+/// Retries share hints in the same way if their pause is longer than this, so that the interval hardly adds to it.
+const LONG_PAUSE: i64 = 50 * SHARED_HINT_INTERVAL;
 
 /// Stores a delivery of a parallel partition, with a hint for the end of its lease or pause.
 pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
@@ -262,15 +265,16 @@ pub fn add_for_deliveries(consumer: &Consumer<'_>) {
 }
 
 fn add_for_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
-    match delivery.lease {
-        Some(_) => add_shared(consumer, delivery.due_at),
-        None => add(consumer.tables, consumer.group, delivery.pid, delivery.due_at),
+    if delivery.lease.is_some() || delivery.due_at > clock::now() + LONG_PAUSE {
+        add_shared(consumer, delivery.due_at);
+    } else {
+        add(consumer.tables, consumer.group, delivery.pid, delivery.due_at);
     }
 }
 
 fn add_shared(consumer: &Consumer<'_>, time: i64) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1) * SHARED_HINT_INTERVAL;
+    let time = (time.div_euclid(SHARED_HINT_INTERVAL) + 1).saturating_mul(SHARED_HINT_INTERVAL);
     if !consumer.group.registered || delivery_hint::find(tables, gid, time, pid).is_none() {
         add(tables, consumer.group, pid, time);
     }
@@ -285,6 +289,52 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     let now = clock::now();
     if now - hint.due_at > TURN {
         postpone(tables, gid, hint, now);
+    }
+}
+
+/// Replaces a followed hint and the partition's next due ones by a single hint, after a pop has redelivered `messages`,
+/// each of which may have had its own. Returns `false` if there are no others.
+pub fn merge_due(tables: &Tables, gid: i64, due: &DueHint, messages: usize) -> bool {
+    let mut next = delivery_hint::between(tables, gid, (due.hint.due_at, due.visited_until), None, 64 + 2 * messages);
+    next.retain(|&(hint, is_changing)| hint.pid == due.hint.pid && !is_changing);
+    if next.len() < 2 {
+        return false;
+    }
+    for (hint, _) in &next {
+        delivery_hint::delete(tables, hint);
+    }
+    delivery_hint::insert(tables, gid, clock::now(), due.hint.pid);
+    true
+}
+
+/// Returns whether the group has reached `partitionConcurrency` in the partition. Takes no lock.
+pub fn partition_limit(consumer: &Consumer<'_>) -> Option<Full> {
+    let (limit, (gid, pid)) = (consumer.queue.options.concurrency_limits().partition, consumer.ids());
+    let leases = Leases { gid, pid: Some(pid), purpose: Purpose::Wait };
+    (limit > 0).then(|| leases.room(consumer.tables, limit, 1).err()).flatten()
+}
+
+/// Hides a partition that is at its limit until a lease ends. Returns `false` if the followed hint has to stay.
+pub fn park(consumer: &Consumer<'_>, hint: &Hint) -> bool {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    if delivery_hint::find(tables, gid, PARKED, pid).is_none() {
+        delivery_hint::insert(tables, gid, PARKED, pid);
+    }
+    // Count again: either a concurrent acknowledgment sees the parked hint, or this sees the acknowledgment.
+    let Some(Full { until: Some(end) }) = partition_limit(consumer) else { return false };
+    add_shared(consumer, end);
+    delivery_hint::delete(tables, hint)
+}
+
+/// Leads pops back to a parked partition, after the caller has deleted one of its leases.
+pub fn unpark(consumer: &Consumer<'_>) {
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    let parked = delivery_hint::between(tables, gid, (PARKED, PARKED), Some(pid), usize::MAX);
+    for (hint, _) in parked.iter().filter(|(_, is_changing)| !is_changing) {
+        delivery_hint::delete(tables, hint);
+    }
+    if !parked.is_empty() {
+        delivery_hint::insert(tables, gid, clock::now(), pid);
     }
 }
 

@@ -1,18 +1,17 @@
 //! Computes the time at which a pop may find messages, without claiming messages.
 
-use crate::broker::consume::delivery_hints::MAX_SKIPPED;
+use crate::broker::consume::delivery_hints::{MAX_SKIPPED, partition_limit};
 use crate::broker::consume::read;
-use crate::broker::position::{Consumer, RECHECK, Redeliveries};
+use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::{InProgress, Visibility};
 use crate::pg::table::Tables;
-use crate::tables::delivery::AtWork;
+use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
-use crate::tables::{delivery, delivery_hint, segment, subscription};
-use queen_core::options::ConcurrencyLimits;
+use crate::tables::{delivery_hint, segment, subscription};
 use std::collections::HashSet;
 
 /// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
@@ -62,42 +61,35 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
     if group.paused {
         return Ok(None);
     }
-    match Limits::read(tables, queue, &group) {
-        Some(limits) if let Some(end) = limits.end(None).or(limits.end(Some(partition.pid))) => Ok(Some(end)),
-        _ => Ok(look(&Consumer { tables, queue, partition, group: &group }, now, Redeliveries::All)?.0),
+    let consumer = Consumer { tables, queue, partition, group: &group };
+    match group_limit(tables, queue, &group).or_else(|| partition_limit(&consumer)) {
+        Some(full) => Ok(Some(full.until.unwrap_or(now + RECHECK))),
+        None => Ok(look(&consumer, now, Redeliveries::All)?.0),
     }
 }
 
-/// A group's concurrency limits, and how many messages it is processing now.
-struct Limits(ConcurrencyLimits, AtWork);
-
-impl Limits {
-    /// Returns `None` if the queue has no concurrency limits.
-    fn read(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<Self> {
-        let limits = queue.options.concurrency_limits();
-        let has_limit = limits.group > 0 || limits.partition > 0;
-        has_limit.then(|| Self(limits, delivery::at_work(tables, group.gid)))
-    }
-
-    /// If the group has reached its concurrency limit in the partition `pid`, returns the time at which a pop should
-    /// try again. If the partition id `pid` is `None`, checks the group's concurrency limit for the whole queue.
-    fn end(&self, pid: Option<i64>) -> NextDelivery {
-        let Self(limits, at_work) = self;
-        let limit = if pid.is_some() { limits.partition } else { limits.group };
-        if limit > 0 && at_work.free(limit, pid) <= 0 { at_work.next_end(pid) } else { None }
-    }
+/// Returns whether the group has reached the queue's `concurrency`.
+fn group_limit(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<Full> {
+    let limit = queue.options.concurrency_limits().group;
+    let leases = Leases { gid: group.gid, pid: None, purpose: Purpose::Wait };
+    (limit > 0).then(|| leases.room(tables, limit, 1).err()).flatten()
 }
 
 /// Returns when a pop may find messages in the partition, and whether an open transaction is in its way.
 fn look(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliveries) -> Result<(NextDelivery, bool)> {
     let outlook = consumer.outlook(now, redeliveries);
+    Ok((time_of(consumer, &outlook, now)?, outlook.is_in_use))
+}
+
+/// Returns when a pop may find the messages of an outlook.
+pub(super) fn time_of(consumer: &Consumer<'_>, outlook: &Outlook, now: i64) -> Result<NextDelivery> {
     let mut next = outlook.again_at;
     for from in outlook.next.into_iter().chain(outlook.rolled_back) {
         // Retention may have deleted rolled-back messages, but a pop must still take them off the list.
         let readable = read::readable_at(consumer, from, now)?.or((outlook.rolled_back == Some(from)).then_some(now));
         next = next.into_iter().chain(readable).min();
     }
-    Ok((next, outlook.is_in_use))
+    Ok(next)
 }
 
 /// Returns the time at which a consumer can get a message, taking into account that other consumers may hold all
@@ -109,9 +101,8 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     if next.is_none_or(|next| next > now) {
         return next;
     }
-    let limits = Limits::read(tables, queue, group);
-    if let Some(end) = limits.as_ref().and_then(|limits| limits.end(None)) {
-        return Some(end).filter(|&end| end <= upto);
+    if let Some(full) = group_limit(tables, queue, group) {
+        return Some(full.until.unwrap_or(now + RECHECK)).filter(|&end| end <= upto);
     }
     let mut earliest: Option<i64> = None;
     let mut needless = 0;
@@ -129,17 +120,17 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
                     || (Consumer { tables, queue, partition: &partition, group }).may_share() =>
             {
                 checked.insert(hint.pid);
-                match limits.as_ref().and_then(|limits| limits.end(Some(hint.pid))) {
-                    Some(end) => Some(end),
+                let (next, is_idle) = match partition_limit(&Consumer { tables, queue, partition: &partition, group }) {
+                    Some(full) => (Some(full.until.unwrap_or(now + RECHECK)), full.until.is_some()),
                     None => {
                         let (next, is_in_use) = look(&partition, Redeliveries::Due)?;
-                        let is_growing = || has_uncommitted_messages(tables, hint.pid);
-                        let is_idle = next.is_none_or(|time| time > now) && !is_in_use && due.in_progress.is_none();
-                        needless += usize::from(is_idle && !is_growing());
-                        // A pop deletes or postpones such hints, so that later searches need not read them.
-                        if needless > MAX_SKIPPED { Some(now) } else { next }
+                        let is_idle = next.is_none_or(|time| time > now) && !is_in_use;
+                        (next, is_idle && !has_uncommitted_messages(tables, hint.pid))
                     }
-                }
+                };
+                needless += usize::from(is_idle && due.in_progress.is_none());
+                // A pop deletes or postpones such hints, so that later searches need not read them.
+                if needless > MAX_SKIPPED { Some(now) } else { next }
             }
             // The commit of this hint wakes waiting consumers.
             _ if is_inserted => None,

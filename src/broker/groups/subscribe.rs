@@ -51,6 +51,11 @@ pub fn for_pop(
             // A group that has popped messages in parallel cannot begin to skip older ones.
             let conflation = new.conflation && !position::parallel::has_begun(tables, group.gid);
             subscription::register(tables, &mut group, conflation);
+            for pid in position::parallel::partitions(tables, group.gid) {
+                if let Some(partition) = &partition::by_pid(tables, pid) {
+                    delivery_hints::add_for_deliveries(&position::Consumer { tables, queue, partition, group: &group });
+                }
+            }
             delivery_hints::sweep(tables, &group);
             transaction::wake_consumers(queue.qid);
             group

@@ -14,7 +14,6 @@ use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
-pub use crate::tables::delivery::RECHECK;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
@@ -22,6 +21,9 @@ use crate::tables::{delivery, parallel_cursor, segment};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::parallel::{Received, Writer};
+
+/// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
+pub const RECHECK: i64 = 1_000_000;
 
 /// A consumer group in one partition.
 #[derive(Clone, Copy)]

@@ -139,7 +139,12 @@ pub fn forbid_first_pops(tables: &Tables, qid: i64) -> bool {
 
 /// Returns whether the group has read any partition in parallel, perhaps in an open transaction.
 pub fn has_begun(tables: &Tables, gid: i64) -> bool {
-    !parallel_cursor::of_group(tables, gid).is_empty()
+    !partitions(tables, gid).is_empty()
+}
+
+/// Returns the partitions that the group has read in parallel, also in open transactions.
+pub fn partitions(tables: &Tables, gid: i64) -> Vec<i64> {
+    parallel_cursor::of_group(tables, gid)
 }
 
 /// Returns the ranges of `received` whose pop is open or was rolled back. No committed delivery lists them.

@@ -77,7 +77,9 @@ fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
     // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
-    if is_faster {
+    let (old_limit, new_limit) = (old.concurrency_limits().partition, new.concurrency_limits().partition);
+    // Pops have hidden the partitions that were at the old limit.
+    if is_faster || (old_limit > 0 && new_limit != old_limit) {
         subscription::of_queue(tables, queue.qid).iter().for_each(|group| delivery_hints::sweep(tables, group));
     }
     let has_new_limits = new.concurrency_limits() != old.concurrency_limits();

@@ -164,6 +164,9 @@ pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTr
 fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery::delete(consumer.tables, delivery);
     transaction::require_durable();
+    if consumer.queue.options.concurrency_limits().partition > 0 {
+        delivery_hints::unpark(consumer);
+    }
     if consumer.queue.options.concurrency > 0 || consumer.queue.options.partition_concurrency > 0 {
         transaction::wake_consumers(consumer.queue.qid);
     }

@@ -5,14 +5,16 @@ mod ordered;
 mod parallel;
 pub mod split;
 
-use crate::broker::consume::delivery_hints::{self, IfLeased};
+use crate::broker::consume::delivery_hints::IfLeased;
 use crate::broker::consume::read::{Budget, Messages};
 use crate::broker::consume::segment_cache::ClaimedSegment;
 use crate::broker::position::{Consumer, Locked};
 use crate::error::Result;
+use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::cursor::Cursor;
 use crate::tables::delivery_hint::DueHint;
+use crate::tables::lease_count::{self, Full, Leases, Purpose};
 use crate::tables::partition::Partition;
 use queen_core::ack::Lease;
 use queen_core::id::lease_id;
@@ -34,6 +36,15 @@ impl ClaimRequest {
         let mut budget = Budget::new(batch, max_bytes);
         budget.keys = (batch > 1 && !auto_ack).then(Default::default);
         ClaimRequest { budget, lease_seconds, auto_ack, lease_id: None }
+    }
+
+    /// Returns how many messages the pop may lease within the limit of the partition `pid`, or of the whole group. The
+    /// caller holds the lock of that limit.
+    pub fn room(&self, tables: &Tables, gid: i64, pid: Option<i64>, limit: i32) -> std::result::Result<i64, Full> {
+        if self.lease_id.is_some_and(|lease| !lease_count::may_grow(lease)) {
+            return Err(Full { until: None });
+        }
+        Leases { gid, pid, purpose: Purpose::Pop }.room(tables, limit, self.budget.messages)
     }
 
     /// Returns the lease for messages up to the offset `batch_end`, or `None` if the pop acknowledges them itself. The id
@@ -87,6 +98,8 @@ pub enum Revisit {
     Soon,
     /// A lease, a pause or a delay blocks it until this time.
     At(i64),
+    /// It is at its limit, and has only committed leases.
+    WhenFree,
     /// Whatever comes later has a delivery hint of its own.
     Never,
     /// The claim has updated the delivery hints itself.
@@ -115,9 +128,6 @@ pub fn claim(consumer: &Consumer<'_>, request: &mut ClaimRequest, found_by: Foun
         FoundBy::Hint(due, IfLeased::Skip) => cursor.keeps_hint(due.hint.due_at, clock::now()).is_some(),
         _ => false,
     };
-    if matches!(found_by, FoundBy::Sweep) && consumer.is_parallel() {
-        delivery_hints::add_for_deliveries(consumer);
-    }
     match consumer.lock_for_pop(skips) {
         Some(Locked::Ordered(mut held)) => ordered::claim(consumer, &mut held.cursor, request, found_by),
         Some(Locked::Parallel(held)) => parallel::claim(consumer, held, request),

@@ -19,10 +19,11 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
     if held.is_first() {
         delivery_hints::add_for_deliveries(consumer);
     }
-    let free = match consumer.queue.options.concurrency_limits().partition {
-        limit if limit == 0 || request.auto_ack => i64::MAX,
-        limit => delivery::at_work(tables, gid).free(limit, Some(pid)),
+    let room = match consumer.queue.options.concurrency_limits().partition {
+        limit if limit == 0 || request.auto_ack => Ok(i64::MAX),
+        limit => request.room(tables, gid, Some(pid), limit),
     };
+    let free = room.unwrap_or(0);
     let withheld = request.budget.withhold_above(free);
     let reader = Reader::new(consumer, now);
     let mut pop = Pop {
@@ -46,7 +47,10 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
     if !is_new_first {
         delivered = pop.deliver_new();
     }
-    let claim = pop.end();
+    let mut claim = pop.end();
+    if room.is_err_and(|full| full.until.is_some()) {
+        claim.revisit = Revisit::WhenFree;
+    }
     request.budget.messages += withheld;
     delivered.map(|()| claim)
 }
