@@ -443,7 +443,7 @@ COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced
 GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
-SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at
+SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -451,4 +451,5 @@ COMMENT ON VIEW queen.maintenance IS 'When automatic maintenance (retention and 
 COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all queues ended. NULL before the first one.';
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
+COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
 GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;

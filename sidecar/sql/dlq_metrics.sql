@@ -15,6 +15,8 @@ series(name, labels, value) AS MATERIALIZED (
       FROM queen.maintenance m
      WHERE current_setting('queen.automatic_maintenance', true) = 'on'
      UNION ALL
+    SELECT 'queen_lost_hints_total', '[]', lost_hints FROM queen.maintenance
+     UNION ALL
     SELECT 'queen_timers_pending', '[]', count(*) FROM queen.timers
      UNION ALL
     SELECT 'queen_timers_overdue', '[]', count(*) FROM queen.timers WHERE deliver_at < now() - interval '10 s'
@@ -70,6 +72,7 @@ SELECT json_agg(json_build_object(
   FROM (VALUES
        ('queen_dlq_depth', 'Pending and approved dead letters.'),
        ('queen_maintenance_age_seconds', 'Time since retention and housekeeping last ran.'),
+       ('queen_lost_hints_total', 'Lost delivery hints that housekeeping has replaced.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
        ('queen_timers_overdue', 'Scheduled messages that are more than 10 seconds late.'),
        ('queen_database_bytes', 'Size of the broker''s tables and indexes.'),

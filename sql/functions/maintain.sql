@@ -3,7 +3,8 @@
 -- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
 -- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
 -- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
--- the call, even if its transaction stays open.
+-- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
+-- all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped

@@ -22,6 +22,7 @@
 --                         message
 --           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
 --           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
 --           added_column  a column that an administrator has added to a table of queen; text has the remedy
 --         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
 --         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
@@ -82,6 +83,11 @@ BEGIN
          WHERE m.deliveries >= 5),
     item(urgency, since, item) AS (
         SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
+         UNION ALL
+        SELECT 10, NULL::timestamptz, json_build_object(
+                   'kind', 'lost_hints', 'count', m.lost_hints,
+                   'text', 'Housekeeping has replaced lost delivery hints, which had delayed messages. The log of PostgreSQL names the queues.')
+          FROM queen.maintenance m WHERE m.lost_hints > 0
          UNION ALL
         SELECT 1, f.first_failed_at, json_build_object(
                    'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,

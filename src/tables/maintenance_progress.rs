@@ -52,3 +52,30 @@ impl Progress {
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }
+
+/// Where the search for lost delivery hints continues: in this queue and group, after this partition.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct HintCheck {
+    pub qid: i64,
+    pub gid: i64,
+    pub pid: i64,
+}
+
+impl HintCheck {
+    pub fn read() -> HintCheck {
+        let statement = "SELECT checked_qid, checked_gid, checked_pid FROM queen.maintenance_progress";
+        let found = spi::query("reading the progress of maintenance", statement, &[], |row| {
+            let column = |n: usize| row[n].value().map(Option::unwrap_or_default);
+            Ok(HintCheck { qid: column(1)?, gid: column(2)?, pid: column(3)? })
+        });
+        found.into_iter().next().unwrap_or_default()
+    }
+
+    /// Stores the place, and adds `lost` to the count of lost hints.
+    pub fn write(&self, lost: i64) {
+        let statement = "UPDATE queen.maintenance_progress \
+            SET checked_qid = $1, checked_gid = $2, checked_pid = $3, lost_hints = lost_hints + $4";
+        let args = [self.qid.into(), self.gid.into(), self.pid.into(), lost.into()];
+        spi::execute("writing the progress of maintenance", statement, &args);
+    }
+}

@@ -3,6 +3,7 @@
 pub mod choose_partitions;
 pub mod claim;
 pub mod delivery_hints;
+pub mod lost_hints;
 pub mod matching_queues;
 pub mod next;
 pub mod next_delivery;

@@ -4,7 +4,7 @@
 //! which the last step has stopped. Background workers, sidecars and `CALL queen.run_maintenance()` all call [`step`],
 //! and continue each other's work.
 
-use crate::broker::consume::delivery_hints;
+use crate::broker::consume::{delivery_hints, lost_hints};
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
 use crate::broker::position;
@@ -55,6 +55,9 @@ pub fn step() -> Duration {
         return hold::RETRY_INTERVAL;
     }
     let finished = apply_retention(&mut progress, began + micros(MAX_STEP));
+    if finished {
+        lost_hints::heal(&Tables::default(), None);
+    }
     if finished && began - progress.tidied_at >= micros(TIDY_INTERVAL) {
         tidy();
         progress.tidied_at = began;
@@ -85,6 +88,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
+    lost_hints::heal(tables, Some(tenant));
     Ok(Some((removed, tidy())))
 }
 

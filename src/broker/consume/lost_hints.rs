@@ -1,0 +1,110 @@
+//! Finds due messages to which no delivery hint leads, and writes the hint. Only a fault loses one.
+
+use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL};
+use crate::broker::consume::next_delivery;
+use crate::broker::position::{ConsumerRows, Position, Redeliveries};
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::maintenance_progress::HintCheck;
+use crate::tables::subscription::{self, Subscription};
+use crate::tables::{delivery, delivery_hint, partition, queue};
+use queen_core::names::cut;
+
+/// Number of partitions that one round checks. A partition counts once for each group, and so do queues and groups.
+const CHECKS_PER_ROUND: usize = 1000;
+/// A hint that is due within this many microseconds is not lost. Pops put a damaged partition off for almost as long.
+const GRACE: i64 = DAMAGED_RETRY_INTERVAL + 1_000_000;
+
+/// Checks the next partitions of all tenants. If `caller` is a tenant, the warnings name only its queues. The caller
+/// holds the lock of maintenance.
+pub fn heal(tables: &Tables, caller: Option<u128>) {
+    let before = HintCheck::read();
+    let (mut at, mut left, mut lost) = (before, CHECKS_PER_ROUND, 0);
+    while left > 0 {
+        let Some(qid) = queue::next_qid(tables, at.qid) else {
+            at = HintCheck::default();
+            break;
+        };
+        if qid != at.qid {
+            at = HintCheck { qid, gid: 0, pid: 0 };
+        }
+        let mut groups = subscription::of_queue(tables, qid);
+        groups.retain(|group| group.gid >= at.gid && group.registered && !group.paused);
+        groups.sort_unstable_by_key(|group| group.gid);
+        for group in &groups {
+            let after = if group.gid == at.gid { at.pid } else { 0 };
+            let pids: Vec<i64> = partition::after(tables, qid, after, left).iter().map(|one| one.pid).collect();
+            at = HintCheck { qid, gid: group.gid, pid: pids.last().copied().unwrap_or(after) };
+            left = left.saturating_sub(pids.len() + 1);
+            lost += heal_group(tables, qid, group, pids, caller);
+            if left == 0 {
+                break;
+            }
+        }
+        if left > 0 {
+            (at, left) = (HintCheck { qid: qid + 1, gid: 0, pid: 0 }, left - 1);
+        }
+    }
+    if at != before || lost > 0 {
+        at.write(lost);
+    }
+}
+
+/// Returns the number of hints that it has written. It takes no lock that a pop could wait for. Instead, a hint counts
+/// as lost only if the same message was due before and after a search that found none.
+fn heal_group(tables: &Tables, qid: i64, group: &Subscription, mut pids: Vec<i64>, caller: Option<u128>) -> i64 {
+    let Some((tenant, queue)) = queue::name_of(tables, qid) else { return 0 };
+    let keep_unhinted = |pids: &mut _| delivery_hint::keep_unhinted(tables, group.gid, clock::now() + GRACE, pids);
+    keep_unhinted(&mut pids);
+    let due = |pid| due_message(tables, tenant, group.gid, pid);
+    let suspects: Vec<_> = pids.iter().filter_map(|&pid| Some((pid, due(pid)?))).collect();
+    pids = suspects.iter().map(|&(pid, _)| pid).collect();
+    keep_unhinted(&mut pids);
+    pids.retain(|&pid| due(pid).is_some_and(|again| suspects.contains(&(pid, again))));
+    keep_unhinted(&mut pids);
+    if pids.is_empty() {
+        return 0;
+    }
+    for &pid in &pids {
+        delivery_hints::add(tables, group, pid, clock::now());
+    }
+    transaction::wake_consumers(qid);
+    let whose = match caller {
+        Some(caller) if caller != tenant => "another tenant".to_owned(),
+        _ => format!("group {:?} of queue {:?}", cut(&group.name, 64), cut(&queue, 64)),
+    };
+    pgrx::warning!(
+        "replaced a lost delivery hint in {} partition(s) for {whose}; pops find their messages again",
+        pids.len()
+    );
+    pids.len() as i64
+}
+
+/// What a pop would get. It changes with every pop.
+#[derive(PartialEq)]
+struct DueMessage {
+    next: Option<i64>,
+    rolled_back: Option<i64>,
+    /// The offset and time of a redelivery, or the deliveries and the hint of an ordered cursor.
+    again: Option<(i64, Option<i64>)>,
+}
+
+/// Returns `None` unless a pop that reached the partition would get a message, and no open transaction is using it.
+fn due_message(tables: &Tables, tenant: u128, gid: i64, pid: i64) -> Option<DueMessage> {
+    let rows = ConsumerRows::find(tables, tenant, gid, pid).ok()??;
+    let (consumer, now) = (rows.consumer(tables), clock::now());
+    let outlook = consumer.outlook(now, Redeliveries::Due);
+    let is_due = next_delivery::time_of(&consumer, &outlook, now).ok()?? <= now;
+    let is_open = rows.group.registered && !rows.group.paused && !outlook.is_in_use;
+    if !is_due || !is_open || delivery_hints::partition_limit(&consumer).is_some() {
+        return None;
+    }
+    let again = match consumer.position() {
+        Position::Unread => None,
+        Position::Ordered(cursor) => Some((cursor.deliveries.attempts().into(), cursor.hint_at)),
+        Position::Parallel(_) => {
+            delivery::due(tables, gid, pid, now, 1).deliveries.first().map(|one| (one.first, Some(one.due_at)))
+        }
+    };
+    Some(DueMessage { next: outlook.next, rolled_back: outlook.rolled_back, again })
+}
