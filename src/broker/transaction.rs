@@ -6,12 +6,11 @@ use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::push;
 use crate::broker::produce::timer::{self, Applied};
 use crate::broker::settle::ack_batch::settle_all;
+use crate::broker::settle::acks;
 use crate::error::Error;
-use crate::pg::clock;
 use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::table::Tables;
-use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{cursor, partition};
+use crate::tables::subscription::QUEUE_MODE;
 use queen_core::ack::{Status, UNRESOLVABLE};
 use queen_core::options::Interface;
 use queen_core::payload::{AckItem, Operation, PushItem, TransactionRequest};
@@ -85,7 +84,7 @@ fn run_operations(
                 let group = consumer_group.unwrap_or_else(|| QUEUE_MODE.to_owned());
                 names::check_group(&group).map_err(Error::from)?;
                 if item.lease_id.as_deref().is_none_or(str::is_empty) {
-                    item.lease_id = infer_lease(&tables, &item, &group, &request.required_leases);
+                    item.lease_id = infer_lease(&tables, tenant, &item, &group, &request.required_leases);
                 }
                 let (positions, items) = acks.entry(group).or_default();
                 positions.push(position);
@@ -143,13 +142,20 @@ fn refused_ack(transaction_id: &str, error: &str) -> Undone {
 /// consumer group's current lease on the partition if the client has listed that lease in `required_leases`, or if that
 /// list is empty and the message was processed successfully. As a fallback, if the client's list `required_leases` has
 /// exactly one distinct lease id, an acknowledgment without a lease id gets that one.
-fn infer_lease(tables: &Tables, item: &AckItem, group: &str, required_leases: &[String]) -> Option<String> {
+fn infer_lease(
+    tables: &Tables,
+    tenant: u128,
+    item: &AckItem,
+    group: &str,
+    required_leases: &[String],
+) -> Option<String> {
     let current = || {
         let partition_id = uuid::Uuid::parse_str(item.partition_id.as_deref()?).ok()?.as_u128();
-        let partition = partition::by_id(tables, partition_id)?;
-        let group = subscription::find(tables, partition.qid, group)?;
-        let cursor = cursor::newest(tables, group.gid, partition.pid)?;
-        cursor.live_lease(clock::now()).map(|lease| id::format(lease.id))
+        // The acknowledgment itself reports any error of these lookups.
+        let rows = acks::find(tables, tenant, partition_id, group).ok()?.ok()?;
+        acks::current_lease(&rows.consumer(tables), item.transaction_id.as_deref().unwrap_or_default())
+            .ok()?
+            .map(id::format)
     };
     if let Some(current) = current() {
         // Do not apply a nack to a lease that the client has not named, because the lease may belong to another

@@ -137,7 +137,7 @@ async fn acks_for_unknown_groups_and_partitions_are_refused() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn a_repeated_transaction_id_means_its_first_message_in_the_lease() {
+async fn a_repeated_transaction_id_means_its_message_in_the_lease() {
     let db = Db::new().await;
     db.configure("q", r#"{"dedupWindowSeconds": 0}"#).await;
     for ids in ["a", "b", "a", "c", "a"] {
@@ -145,12 +145,14 @@ async fn a_repeated_transaction_id_means_its_first_message_in_the_lease() {
     }
     let first = db.pop("'q', batch => 2").await;
     assert_eq!(db.ack_through(&first, "b", "completed").await, "ok released");
-    // Message a exists once below the cursor and twice in the lease. The ack means the first one in the lease.
+    // Message a exists below the cursor, in the lease and after it. The ack means the one in the lease.
     let batch = db.pop("'q', batch => 3").await;
-    assert_eq!(batch.ids, "a c a");
+    assert_eq!(batch.ids, "a c");
     assert_eq!(db.ack(&batch, "a", "completed").await, "ok");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "2|0|t");
-    assert_eq!(db.ack(&batch, "a", "completed").await, "ok released");
+    assert_eq!(db.ack(&batch, "c", "completed").await, "ok released");
+    let last = db.pop("'q', batch => 3").await;
+    assert_eq!(db.ack(&last, "a", "completed").await, "ok released");
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "4|0|f");
 }
 

@@ -57,8 +57,10 @@ async fn leased_messages_are_due_when_their_lease_ends_or_is_released() {
         assert!((1..=1_000_000 + rounding_ms()).contains(&due.expect("a time")), "{due:?}");
     }
     db.run(&format!("SELECT queen.renew_lease('{}', 5000)", batch.lease)).await;
-    for due in due_in_ms(&db, QUEUE_AND_PARTITION).await {
-        assert!((1_000_001..=5_000_000 + rounding_ms()).contains(&due.expect("a time")), "{due:?}");
+    for (n, due) in due_in_ms(&db, QUEUE_AND_PARTITION).await.into_iter().enumerate() {
+        // Leases of a parallel partition share their hints, so the queue is still due at the former end.
+        let earliest = if n == 0 && rounding_ms() > 0 { 1 } else { 1_000_001 };
+        assert!((earliest..=5_000_000 + rounding_ms()).contains(&due.expect("a time")), "{due:?}");
     }
     db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
     assert_eq!(due_words(&db, QUEUE_AND_PARTITION).await, "now now");

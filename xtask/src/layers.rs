@@ -21,14 +21,16 @@ struct Rules {
     reserved: &'static [Reserved],
 }
 
-/// Functions that only one module may use.
+/// Functions that only one module, with its children, may use.
 struct Reserved {
     module: &'static str,
-    /// The beginnings of their names.
+    /// The beginnings of their names. An empty one stands for everything in the module.
     functions: &'static [&'static str],
     user: &'static str,
     reason: &'static str,
 }
+
+const ONE_CHOICE_OF_ENGINE: &str = "it alone chooses between the ordered and the parallel engine";
 
 const RULES: [Rules; 2] = [
     Rules {
@@ -43,12 +45,26 @@ const RULES: [Rules; 2] = [
             &["pg"],
             &["error"],
         ],
-        reserved: &[Reserved {
-            module: "tables::delivery_hint",
-            functions: &["insert", "delete"],
-            user: "broker::consume::delivery_hints",
-            reason: "a missing hint hides messages",
-        }],
+        reserved: &[
+            Reserved {
+                module: "tables::delivery_hint",
+                functions: &["insert", "delete"],
+                user: "broker::consume::delivery_hints",
+                reason: "a missing hint hides messages",
+            },
+            Reserved {
+                module: "tables::parallel_cursor",
+                functions: &[""],
+                user: "broker::position",
+                reason: ONE_CHOICE_OF_ENGINE,
+            },
+            Reserved {
+                module: "tables::cursor",
+                functions: &["newest", "lock", "exists", "is_known", "may_be_drained", "of_group", "few_of_group"],
+                user: "broker::position",
+                reason: ONE_CHOICE_OF_ENGINE,
+            },
+        ],
     },
     Rules {
         folder: "sidecar/src",
@@ -144,7 +160,11 @@ fn problems(rules: &Rules, files: &[(String, String)]) -> Vec<String> {
                 let (own, higher) = (top(name), top(used));
                 problems.push(format!("{at}: uses {used}, but layer {own} may not use layer {higher}"));
             }
-            for reserved in rules.reserved.iter().filter(|r| r.module == used && r.user != *name) {
+            for reserved in rules.reserved.iter().filter(|r| r.module == used && !is_within(name, r.user)) {
+                // A parent may reset the caches of its child.
+                if is_within(used, name) {
+                    continue;
+                }
                 if item == "*" || reserved.functions.iter().any(|function| item.starts_with(function)) {
                     let Reserved { user, reason, .. } = reserved;
                     problems.push(format!("{at}: only {user} may use {used}::{item}, because {reason}"));
@@ -163,6 +183,10 @@ fn module_name(folder: &str, file: &str) -> String {
     let path = file.strip_prefix(folder).unwrap_or(file).trim_start_matches('/');
     let path = path.trim_end_matches(".rs").trim_end_matches("mod").trim_end_matches('/');
     if path == "lib" { String::new() } else { path.replace('/', "::") }
+}
+
+fn is_within(module: &str, parent: &str) -> bool {
+    module.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 fn top(module: &str) -> &str {
@@ -327,6 +351,14 @@ mod tests {
             found,
             ["src/broker/claim.rs:2: only broker::hints may use tables::hint::insert_all, because it is the only one"]
         );
+    }
+
+    #[test]
+    fn children_of_the_user_may_use_reserved_functions() {
+        let caller = "fn f() { crate::tables::hint::insert(); }";
+        let files = ["src/broker/hints/child.rs", "src/broker/hints_too.rs"].map(|file| (file, caller));
+        let found = problems_of(&[("src/tables/hint.rs", ""), files[0], files[1]]);
+        assert!(matches!(&found[..], [only] if only.starts_with("src/broker/hints_too.rs")), "{found:?}");
     }
 
     #[test]

@@ -113,13 +113,14 @@ fn is_being_converted(consumer: &Consumer<'_>, newest: &Newest) -> bool {
         && parallel_cursor::committed(tables, gid, pid).is_none()
 }
 
-/// Waits for a transaction that keeps the partition from becoming parallel. Returns `false` if there is none.
+/// Waits for a transaction that decides whether and where the group begins to read in parallel. Returns `false` if there is none.
 pub fn wait_for_switch(consumer: &Consumer<'_>) -> bool {
     let ((gid, pid), option) = (consumer.ids(), Creation::ParallelOption(consumer.queue.qid));
     if Guard::shared(option, IfLocked::Skip).is_none() {
         return Guard::shared(option, IfLocked::Wait).is_some();
     }
-    cursor::changed_by(consumer.tables, gid, pid).map(InProgress::wait).is_some()
+    let first_parallel = || parallel_cursor::newest(consumer.tables, gid, pid)?.other;
+    cursor::changed_by(consumer.tables, gid, pid).or_else(first_parallel).map(InProgress::wait).is_some()
 }
 
 /// Keeps `configure` from reducing the option `parallel` until the caller has written its first parallel cursor. Returns

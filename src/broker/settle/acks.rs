@@ -5,6 +5,7 @@ use super::{ordered, parallel};
 use crate::broker::groups::activity;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
 use crate::error::Result;
+use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
@@ -60,6 +61,15 @@ pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -
     match consumer.position() {
         Position::Unread => Ok(false),
         Position::Ordered(cursor) => ordered::is_in_lease(consumer, &cursor, lease, transaction_id),
-        Position::Parallel(_) => parallel::is_in_lease(consumer, lease, transaction_id),
+        Position::Parallel(_) => Ok(parallel::lease_of(consumer, Some(lease), transaction_id)?.is_some()),
+    }
+}
+
+/// Returns the live lease under which a message with this transaction id can be acknowledged.
+pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str) -> Result<Option<u128>> {
+    match consumer.position() {
+        Position::Unread => Ok(None),
+        Position::Ordered(cursor) => Ok(cursor.live_lease(clock::now()).map(|lease| lease.id)),
+        Position::Parallel(_) => parallel::lease_of(consumer, None, transaction_id),
     }
 }

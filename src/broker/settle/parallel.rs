@@ -59,14 +59,14 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
     let mut verdicts = BTreeMap::new();
     let mut is_released = true;
     for ((delivery, acked), span) in leased.iter().zip(&acked).zip(&spans) {
+        if !acked.is_empty() {
+            remove(consumer, delivery, &acked.keys().copied().collect());
+        }
         for (&offset, &n) in acked {
             let message = Delivery { first: offset, last: offset, lease: None, ..*delivery };
             verdicts.insert(offset, settle_one(consumer, &message, &acks[n], span)?);
         }
         is_released &= acked.len() as i64 == delivery.messages();
-        if !acked.is_empty() {
-            remove(consumer, delivery, &acked.keys().copied().collect());
-        }
     }
     let result = |(ack, place): (&Ack<'_>, Option<(usize, i64)>)| match place.map(|(_, offset)| verdicts.get(&offset)) {
         Some(Some(verdict)) => Ok(AckResult {
@@ -264,8 +264,9 @@ pub(super) fn renew_lease(tables: &Tables, tenant: u128, lease: u128, end: i64) 
     Ok(renewed)
 }
 
-pub(super) fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -> Result<bool> {
-    let leased = leased(consumer, Some(lease));
+/// Returns the live lease that has a message with this transaction id. Searches only `among`, if that is given.
+pub(super) fn lease_of(consumer: &Consumer<'_>, among: Option<u128>, transaction_id: &str) -> Result<Option<u128>> {
+    let leased = leased(consumer, among);
     let stored = stored(consumer.tables, &leased)?;
-    Ok(find(&spans(&leased, &stored, 1)?, transaction_id)?.is_some())
+    Ok(find(&spans(&leased, &stored, 1)?, transaction_id)?.and_then(|(at, _)| leased[at].lease))
 }
