@@ -845,7 +845,7 @@ BEGIN
         PERFORM queen_shards.make_reader('queue_options', view, options, settings);
         source := 'queen_shards.queue_options() o LEFT JOIN (SELECT DISTINCT ON (q.queue) q.* FROM queen_shards.queues() q) f ON f.queue = o.queue';
     ELSIF name = 'maintenance' THEN
-        source := '(SELECT min(m.ended_at) AS ended_at, max(m.took) AS took, min(m.next_at) AS next_at FROM queen_shards.maintenance() m) f';
+        source := '(SELECT min(m.ended_at) AS ended_at, max(m.took) AS took, min(m.next_at) AS next_at, sum(m.lost_hints)::bigint AS lost_hints FROM queen_shards.maintenance() m) f';
     END IF;
     EXECUTE (SELECT format('CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s', view, string_agg(
                                format('%s.%I%s AS %2$I', CASE WHEN name = 'queues' AND attname = ANY (options) THEN 'o' ELSE 'f' END, attname,
