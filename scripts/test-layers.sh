@@ -40,8 +40,9 @@ run_layer() {
         case $2 in
         durability) options+=(--skip no_message_is_lost_or_settled_twice_while_the_database_is_administered) ;;
         failover) options+=(--skip patroni::) ;;
-        model) environment+=("QUEEN_MODEL_SEEDS=${QUEEN_MODEL_SEEDS:-40}") ;;
         esac
+    elif [ "$2" = model ]; then
+        environment+=("QUEEN_MODEL_SECONDS=${QUEEN_MODEL_SECONDS:-600}")
     fi
     env "${environment[@]}" "$cargo" test "${packages[@]}" --test "$2" -- "${options[@]}" ${QUEEN_TEST_FILTER:+"$QUEEN_TEST_FILTER"}
 }

@@ -1,52 +1,73 @@
-//! Makes random calls, and compares their results with those of a model in memory.
-//!
-//! The calls of a history depend only on its seed. `QUEEN_MODEL_SEEDS=1000` runs this many histories instead of 120.
-//! `QUEEN_MODEL_SEED=17` runs only this one and prints all calls.
+//! Random histories in which all options and calls meet, judged by a model of the documented behaviour. `README.md` in
+//! this folder explains how to run and extend them.
 
+#[macro_use]
+mod verdict;
+
+mod connection;
+mod coverage;
 mod history;
-mod parallel;
+mod options;
 mod random;
 mod reference;
+mod runner;
+mod themes;
+mod time;
 
-use history::run;
+use runner::{Report, side_by_side, start_cluster};
+use std::time::{Duration, Instant, SystemTime};
 
-/// Seeds of histories that have found a bug.
-const REGRESSIONS: &[u64] = &[
-    // A pop skipped delivery hints that its session had used in a rolled back transaction. This history finds the bug
-    // only if the hints are older than 0.1 seconds. `races/initial_scan.rs` has a test that always finds it.
-    93,
-];
+/// The seeds below this number always run.
+const FIXED_SEEDS: u64 = 24;
 
-/// Runs these histories one after the other, in one database.
-async fn run_all(seeds: impl IntoIterator<Item = u64>) {
-    // Leave no free worker process that could subscribe a group, because such a group stays subscribed after a rollback,
-    // which the model does not know.
-    let cluster = queen_tests::Cluster::start_with(&[
-        ("max_worker_processes", "2"),
-        ("queen.default_parallel", "none"),
-        queen_tests::NO_BACKGROUND_WORKER,
-    ]);
-    let db = cluster.fresh_database().await;
-    for seed in seeds {
-        run(&cluster, &db, seed).await;
+/// Further seeds whose histories have found a fault. They find it only as long as steps are drawn in the same way.
+const REGRESSIONS: &[u64] = &[28, 32, 40];
+
+/// One history with parallel partitions only, and one with both kinds.
+const OUTAGE_SEEDS: [u64; 2] = [2, 11];
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn number(text: &str) -> u64 {
+    text.trim().parse().unwrap_or_else(|_| panic!("{text:?} is not a number"))
+}
+
+/// Returns the seeds that `QUEEN_MODEL_SEED` lists. They replace all others.
+fn selected_seeds() -> Option<Vec<u64>> {
+    Some(variable("QUEEN_MODEL_SEED")?.split(',').map(number).collect())
+}
+
+/// Returns new seeds until `QUEEN_MODEL_SECONDS` have passed.
+fn fresh_seeds() -> impl Iterator<Item = u64> + Send {
+    let end = Instant::now() + Duration::from_secs(variable("QUEEN_MODEL_SECONDS").map_or(0, |text| number(&text)));
+    let first = SystemTime::UNIX_EPOCH.elapsed().expect("the time").as_millis() as u64;
+    (first..).take_while(move |_| Instant::now() < end)
+}
+
+#[test]
+fn histories_keep_the_guarantees() {
+    let cluster = start_cluster();
+    let run = |seed| Report::of(&cluster, seed, |history| history.run(&cluster));
+    if let Some(seeds) = selected_seeds() {
+        return side_by_side(seeds.into_iter(), run).assert_no_violation();
     }
+    let report = side_by_side((0..FIXED_SEEDS).chain(REGRESSIONS.iter().copied()), run);
+    report.assert_no_violation();
+    assert_eq!(report.coverage.gaps(&cluster), Vec::<String>::new());
+    side_by_side(fresh_seeds(), run).assert_no_violation();
 }
 
-fn environment_number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn results_of_random_calls_match_the_model() {
-    if let Some(seed) = environment_number("QUEEN_MODEL_SEED") {
-        return run_all([seed]).await;
+#[test]
+fn histories_keep_the_guarantees_through_a_crash_a_restore_and_a_failover() {
+    // One history at a time, because each needs clusters of its own.
+    let run = |seed| {
+        let cluster = start_cluster();
+        Report::of(&cluster, seed, |history| history.run_with_outages(&cluster)).assert_no_violation();
+    };
+    match selected_seeds() {
+        Some(seeds) => seeds.into_iter().for_each(run),
+        None => OUTAGE_SEEDS.into_iter().chain(fresh_seeds()).for_each(run),
     }
-    // One history keeps only one core busy, so run two at a time.
-    let seeds = environment_number("QUEEN_MODEL_SEEDS").unwrap_or(120);
-    tokio::join!(run_all(0..seeds / 2), run_all(seeds / 2..seeds));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn results_of_histories_that_found_a_bug_match_the_model() {
-    run_all(REGRESSIONS.iter().copied()).await;
 }

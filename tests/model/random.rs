@@ -22,7 +22,19 @@ impl Random {
         self.below(n) == 0
     }
 
-    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        &items[self.below(items.len())]
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len())].clone()
+    }
+
+    /// Returns `None` if there are no items.
+    pub fn any<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| self.pick(items))
+    }
+
+    /// Returns an index, with a probability that is proportional to its weight.
+    pub fn weighted(&mut self, weights: &[usize]) -> usize {
+        let mut rest = self.below(weights.iter().sum());
+        let is_hit = |&weight: &usize| rest.checked_sub(weight).map(|less| rest = less).is_none();
+        weights.iter().position(is_hit).expect("the weights add up")
     }
 }

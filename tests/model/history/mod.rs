@@ -1,249 +1,191 @@
-//! A random history of calls. Each call is made in PostgreSQL and in the model, and their results are compared.
+//! A history: one thread chooses a session and a step, makes the call, and judges the result with the model.
 
-mod consuming;
-mod operating;
-mod producing;
+mod acks;
+mod arrivals;
+mod calls;
+mod dead_letters;
+mod deliveries;
+mod due;
+mod groups;
+mod housekeeping;
+mod leases;
+mod outages;
+mod pops;
+mod pushes;
+mod queues;
+mod steps;
+mod timers;
+mod transactions;
+mod views;
+mod work;
 
+use crate::connection::Connection;
+use crate::coverage::Coverage;
 use crate::random::Random;
-use crate::reference::{AckResult, CursorKey, Model, Options, Push, Status, TIME_STEP};
+use crate::reference::{Name, Place, State};
+use crate::themes::{self, Theme};
+use crate::time::Moment;
 use queen_tests::Cluster;
-use queen_tests::session::{Message, Row, Session, describe, quote};
-use std::collections::BTreeMap;
-use std::panic::Location;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use tokio::runtime::Runtime;
+use transactions::Session;
+use work::Hold;
 
-const STEPS: usize = 120;
-const PARTITIONS: [&str; 3] = ["one", "two", "three"];
-const QUEUE_MODE: &str = "__QUEUE_MODE__";
+const STEPS: usize = 200;
+const STEPS_BETWEEN_VERIFICATIONS: usize = 20;
 
-pub async fn run(cluster: &Cluster, db: &str, seed: u64) {
-    let mut random = Random::new(seed);
-    let queues = [format!("a{seed}"), format!("b{seed}")];
-    let mut history = History {
-        cluster,
-        db,
-        seed,
-        // A message without a transaction id is found by the time in its message id. `pass_time` changes all stored
-        // times, but not these ids. So a history has either such messages or passing time.
-        time_passes: random.below(3) > 0,
-        random,
-        sessions: Vec::new(),
-        current: 0,
-        model: Model::default(),
-        queues,
-        leases: Vec::new(),
-        number: 0,
-        in_transaction: false,
-        old_snapshot: false,
-        trace: Vec::new(),
-    };
-    history.begin().await;
-    for _ in 0..STEPS {
-        history.step().await;
-    }
-    history.finish().await;
+/// The first session stays in autocommit mode.
+const SESSIONS: usize = 4;
+
+/// A message as a pop has returned it, even if the pop was rolled back or the lease has ended.
+#[derive(Clone)]
+struct Ticket {
+    place: Place,
+    offset: i64,
+    key: String,
+    lease: Rc<str>,
 }
 
-struct History<'c> {
-    cluster: &'c Cluster,
-    db: &'c str,
+pub struct History {
+    pub theme: &'static Theme,
+    pub step: usize,
+    pub trace: Vec<String>,
+    pub coverage: Coverage,
+    /// The first count or status of a view that differed from the model.
+    pub wrong_view: Option<String>,
     seed: u64,
     random: Random,
-    time_passes: bool,
+    /// The steps that are left of the theme's current phrase.
+    phrase: std::str::SplitWhitespace<'static>,
+    database: String,
     sessions: Vec<Session>,
+    /// Connections for sessions whose backend a step terminates.
+    spares: Vec<Connection>,
+    /// Reads the clock and the views, and is never in a transaction.
+    observer: Connection,
     /// The index of the session that makes the next call.
     current: usize,
-    model: Model,
-    queues: [String; 2],
-    /// All leases of the history, oldest first.
-    leases: Vec<String>,
-    /// The number of pushed messages. It makes payloads and transaction ids unique.
-    number: u64,
-    in_transaction: bool,
-    /// Whether the transaction keeps its first snapshot. Then `drop_queue` is rejected.
-    old_snapshot: bool,
-    trace: Vec<String>,
+    /// When the last call happened.
+    now: Moment,
+    committed: State,
+    /// What the transactions held that ended during the last call.
+    just_released: Vec<Hold>,
+    tickets: Vec<Ticket>,
+    /// The highest offset that any call has taken in a place, committed or not.
+    highest_taken: HashMap<Place, i64>,
+    /// The timers that an open transaction held while others fired. They may be late, and be overtaken.
+    passed_timers: HashSet<(Name, String)>,
+    /// Counts up, for payloads and ids.
+    last_number: i64,
+    runtime: Rc<Runtime>,
 }
 
-fn text(row: &Row, column: usize) -> &str {
-    row[column].as_deref().unwrap_or_default()
+impl History {
+    pub fn new(cluster: &Cluster, seed: u64) -> Self {
+        let runtime = Rc::new(tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime"));
+        let database = cluster.fresh_database_blocking();
+        let observer = Connection::open(&runtime, cluster, &database);
+        observer.read(
+            "CREATE FUNCTION micros(timestamptz) RETURNS bigint RETURN extract(epoch FROM $1) * 1000000;
+             CREATE FUNCTION time_at(bigint) RETURNS timestamptz RETURN to_timestamp(0) + $1 * interval '1 us'",
+        );
+        Self {
+            theme: themes::of_seed(seed),
+            step: 0,
+            trace: Vec::new(),
+            coverage: Coverage::default(),
+            wrong_view: None,
+            seed,
+            random: Random::new(seed),
+            phrase: "".split_whitespace(),
+            database,
+            sessions: Vec::new(),
+            spares: Vec::new(),
+            now: Moment::exactly(observer.clock()),
+            observer,
+            current: 0,
+            committed: State::default(),
+            just_released: Vec::new(),
+            tickets: Vec::new(),
+            highest_taken: HashMap::new(),
+            passed_timers: HashSet::new(),
+            last_number: 0,
+            runtime,
+        }
+    }
+
+    pub fn run(&mut self, cluster: &Cluster) {
+        self.begin_history(cluster);
+        self.make_steps(STEPS);
+        self.drain();
+        // A long run would fill the disk.
+        let other = Connection::open(&self.runtime, cluster, queen_tests::SUPERUSER);
+        other.read(&format!("DROP DATABASE {} WITH (FORCE)", self.database));
+    }
+
+    fn begin_history(&mut self, cluster: &Cluster) {
+        self.sessions.resize_with(SESSIONS, || Session::new(self.observer.clone()));
+        self.connect(cluster);
+        for queue in self.theme.queues {
+            self.create_queue(queue);
+            self.autocommit();
+        }
+    }
+
+    /// Gives every session a new connection.
+    fn connect(&mut self, cluster: &Cluster) {
+        let open = || Connection::open(&self.runtime, cluster, &self.database);
+        self.observer = open();
+        self.spares = vec![open(), open()];
+        self.sessions.iter_mut().for_each(|session| session.connection = open());
+        self.prepare_views();
+    }
+
+    fn make_steps(&mut self, steps: usize) {
+        for _ in 0..steps {
+            self.step += 1;
+            // Each step has its own numbers, so that a result that depends on the time changes few later choices.
+            self.random = Random::new(self.seed.wrapping_mul(1_000_003).wrapping_add(self.step as u64));
+            self.random = Random::new(self.random.below(usize::MAX) as u64);
+            let calls = self.trace.len();
+            self.make_step();
+            self.autocommit();
+            if self.trace.len() > calls {
+                self.check_views();
+                self.check_wait();
+            }
+            if self.step.is_multiple_of(STEPS_BETWEEN_VERIFICATIONS) {
+                self.verify();
+            }
+        }
+    }
+
+    fn next_number(&mut self) -> i64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn random_queue(&mut self) -> Name {
+        self.random.pick(self.theme.queues)
+    }
+
+    fn random_partition(&mut self) -> Name {
+        self.random.pick(self.theme.partitions)
+    }
+
+    fn random_group(&mut self) -> Name {
+        self.random.pick(self.theme.groups)
+    }
+
+    /// Returns the theme's name with this text.
+    fn name(&self, text: &str) -> Name {
+        let mut names = self.theme.queues.iter().chain(self.theme.partitions).chain(self.theme.groups);
+        names.find(|name| **name == text).unwrap_or_else(|| violation!("no call has used the name {text}"))
+    }
 }
 
-impl History<'_> {
-    #[track_caller]
-    fn fail(&self, error: &str) -> ! {
-        let from = self.trace.len().saturating_sub(60);
-        panic!("history {}, {}: {error}\n{}", self.seed, Location::caller(), self.trace[from..].join("\n"));
-    }
-
-    #[track_caller]
-    fn assert_same<T: PartialEq + std::fmt::Debug>(&self, name: &str, actual: T, model: T) {
-        if actual != model {
-            self.fail(&format!("{name}\n  PostgreSQL: {actual:?}\n  model:      {model:?}"));
-        }
-    }
-
-    fn log_call(&mut self, sql: &str) {
-        let line = format!("[{}] {sql}", self.current);
-        if std::env::var_os("QUEEN_MODEL_SEED").is_some() {
-            eprintln!("{line}");
-        }
-        self.trace.push(line);
-    }
-
-    async fn call(&mut self, sql: &str) -> Vec<Row> {
-        self.log_call(sql);
-        let rows = self.sessions[self.current].try_rows(sql).await;
-        rows.unwrap_or_else(|e| self.fail(&describe(&e)))
-    }
-
-    async fn one(&mut self, sql: &str) -> String {
-        let rows = self.call(sql).await;
-        rows.first().map(|row| text(row, 0).to_owned()).unwrap_or_default()
-    }
-
-    async fn count(&mut self, sql: &str) -> i64 {
-        let text = self.one(sql).await;
-        text.parse().unwrap_or_else(|_| self.fail(&format!("{text:?} is not a number")))
-    }
-
-    fn random_queue(&mut self) -> String {
-        self.random.pick(&self.queues).clone()
-    }
-
-    fn random_group(&mut self, queue: &str) -> &'static str {
-        let groups = if queue == self.queues[0] { ["g1", "new"] } else { ["g1", QUEUE_MODE] };
-        groups[self.random.below(2)]
-    }
-
-    async fn open_sessions(&mut self) {
-        self.sessions.clear();
-        for _ in 0..3 {
-            self.sessions.push(Session::open(self.cluster, self.db).await);
-        }
-    }
-
-    async fn begin(&mut self) {
-        self.open_sessions().await;
-        for n in 0..2 {
-            self.configure(n).await;
-        }
-    }
-
-    async fn configure(&mut self, n: usize) {
-        let queue = self.queues[n].clone();
-        let options = Options {
-            retry_limit: self.random.below(3) as i32,
-            dead_letter: n == 0 || self.random.once_in(2),
-            dedup_window: if n == 0 { 3600 } else { 0 },
-            completed_retention: (n == 0).then_some(800),
-            max_age: (n == 1).then_some(2500),
-        };
-        let json = serde_json::json!({
-            "retryLimit": options.retry_limit, "retryBackoff": "none", "deadLetterQueue": options.dead_letter, "dlqAfterMaxRetries": false,
-            "dedupWindowSeconds": options.dedup_window, "retentionEnabled": true, "leaseTime": 500,
-            "completedRetentionSeconds": options.completed_retention.unwrap_or(0), "maxWaitTimeSeconds": options.max_age.unwrap_or(0),
-        });
-        self.call(&format!("SELECT queen.configure('{queue}', '{json}')")).await;
-        self.model.options.insert(queue, options);
-    }
-
-    /// Makes one call, runs a transaction with several, or lets time pass.
-    async fn step(&mut self) {
-        self.current = self.random.below(self.sessions.len());
-        if self.random.once_in(25) && self.time_passes {
-            self.pass_time().await;
-        } else if self.random.once_in(4) {
-            self.transaction().await;
-        } else {
-            self.random_call().await;
-        }
-    }
-
-    async fn transaction(&mut self) {
-        let before = self.model.clone();
-        let isolation = *self.random.pick(&["READ COMMITTED", "REPEATABLE READ"]);
-        self.old_snapshot = isolation == "REPEATABLE READ";
-        self.call(&format!("BEGIN ISOLATION LEVEL {isolation}")).await;
-        self.in_transaction = true;
-        let mut savepoints: Vec<Model> = Vec::new();
-        for _ in 0..1 + self.random.below(6) {
-            match self.random.below(6) {
-                0 => {
-                    self.call(&format!("SAVEPOINT s{}", savepoints.len())).await;
-                    savepoints.push(self.model.clone());
-                }
-                1 if !savepoints.is_empty() => {
-                    // This savepoint and those before it still exist after the rollback.
-                    let n = self.random.below(savepoints.len());
-                    self.call(&format!("ROLLBACK TO s{n}")).await;
-                    savepoints.truncate(n + 1);
-                    self.model = savepoints[n].clone();
-                }
-                2 if !savepoints.is_empty() => {
-                    let n = self.random.below(savepoints.len());
-                    self.call(&format!("RELEASE s{n}")).await;
-                    savepoints.truncate(n);
-                }
-                _ => self.random_call().await,
-            }
-        }
-        self.in_transaction = false;
-        self.old_snapshot = false;
-        match self.random.below(6) {
-            0 | 1 => {
-                self.call("ROLLBACK").await;
-                self.model = before;
-            }
-            2 => {
-                self.log_call("the backend is terminated");
-                let (pid, other) = (self.sessions[self.current].pid, (self.current + 1) % self.sessions.len());
-                self.sessions[other].terminate(pid).await;
-                self.sessions[self.current] = Session::open(self.cluster, self.db).await;
-                self.model = before;
-            }
-            _ => {
-                self.call("COMMIT").await;
-                self.model.flush();
-            }
-        }
-    }
-
-    async fn random_call(&mut self) {
-        self.choose_call().await;
-        if self.number.is_multiple_of(2) {
-            self.check_cursors().await;
-        }
-    }
-
-    async fn choose_call(&mut self) {
-        match self.random.below(100) {
-            0..14 => self.push().await,
-            14..28 => self.push_batch().await,
-            28..30 => {
-                let flushed = self.count("SELECT queen.flush()").await;
-                let expected = self.model.flush();
-                self.assert_same("flush", flushed, expected);
-            }
-            30..55 => self.pop().await,
-            55..73 => self.ack_batch().await,
-            73..84 => self.call_with_lease().await,
-            84..88 => self.nack().await,
-            88..91 => self.seek().await,
-            91..93 => self.maintain().await,
-            93..97 => self.move_dead_letter().await,
-            97 => self.drop_group().await,
-            98 => self.check_everything().await,
-            _ if self.random.once_in(3) && !self.old_snapshot => {
-                let n = self.random.below(2);
-                let queue = self.queues[n].clone();
-                // A pending push would create the queue again with default options, which the model does not support.
-                if !self.model.pending.iter().any(|p| p.queue == queue) {
-                    self.call(&format!("SELECT queen.drop_queue('{queue}')")).await;
-                    self.model.drop_queue(&queue);
-                    self.configure(n).await;
-                }
-            }
-            _ => {}
-        }
-    }
+/// Returns an SQL literal, which is NULL for `None`.
+fn literal(value: Option<impl ToString>) -> String {
+    value.map_or("NULL".to_owned(), |value| queen_tests::session::quote(&value.to_string()))
 }

@@ -1,0 +1,340 @@
+//! Acknowledgments of single messages, and `cancel`.
+
+use super::pops::Pop;
+use super::timers::timers_in_order;
+use super::work::Hold;
+use super::{History, Ticket, literal};
+use crate::connection::Json;
+use crate::reference::failures::{Ack, Fate, HOPELESS, Status};
+use crate::reference::ordered_acks::{self, AckResult, Call, ERRORS};
+use crate::reference::position::Progress;
+use crate::reference::{Place, State};
+use crate::time::{Answer, MILLISECOND, SECOND};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+const COLUMNS: &str = "success, error, lease_released, dlq, dropped, noop, settled";
+
+impl History {
+    /// Returns a message that a pop has returned: mostly one that is still leased, otherwise a recent one.
+    pub(super) fn random_ticket(&mut self) -> Option<Ticket> {
+        let state = self.state();
+        let is_leased = |ticket: &&Ticket| {
+            let lease =
+                state.exists(&ticket.place).then(|| state.position(&ticket.place).progress(ticket.offset).lease);
+            lease.flatten().is_some_and(|lease| lease.id == ticket.lease && lease.end.latest > self.now.latest)
+        };
+        let leased: Vec<Ticket> = self.tickets.iter().rev().take(60).filter(is_leased).cloned().collect();
+        let recent = &self.tickets[self.tickets.len().saturating_sub(12)..];
+        if self.random.once_in(6) { self.random.any(recent) } else { self.random.any(&leased) }
+    }
+
+    fn random_ack(&mut self, key: &str, weight_of_completed: usize) -> Ack {
+        let statuses = [Status::Completed, Status::Failed, Status::Retry, Status::Dlq];
+        let status = statuses[self.random.weighted(&[weight_of_completed, 6, 2, 1])];
+        let mut ack = Ack { key: key.to_owned(), status, error: "no", reason: None, delay: None };
+        match (status, self.random.below(12)) {
+            (Status::Failed, 0) => ack.error = HOPELESS,
+            (Status::Failed, 1) => ack.reason = Some("fatal"),
+            (Status::Failed | Status::Retry, 2..5) => ack.delay = Some(800 * MILLISECOND),
+            (Status::Failed | Status::Retry, 5) => ack.delay = Some(3600 * SECOND),
+            _ => {}
+        }
+        ack
+    }
+
+    /// Returns the ticket's lease id, or sometimes none if the documents say which message an ack then means.
+    fn random_lease_id(&mut self, ticket: &Ticket, acks: &[Ack]) -> Option<String> {
+        let (state, place) = (self.state(), &ticket.place);
+        let is_clear = state.exists(place) && {
+            let (position, stored) = (state.position(place), state.partition(place).stored());
+            position.has_cursor
+                && position.is_parallel == state.is_parallel(place)
+                && acks.iter().all(|ack| stored.iter().filter(|message| message.key == ack.key).count() <= 1)
+                && !self.held_by_others().any(|hold| *hold == Hold::Queue(place.queue))
+        };
+        (!self.random.once_in(5) || !is_clear).then(|| ticket.lease.to_string())
+    }
+
+    pub(super) fn ack(&mut self) {
+        let Some(ticket) = self.random_ticket() else { return };
+        let acks = [self.random_ack(&ticket.key, 30)];
+        let lease = self.random_lease_id(&ticket, &acks);
+        let (Place { partition_id, group, .. }, ack) = (&ticket.place, &acks[0]);
+        let query = format!(
+            "SELECT {COLUMNS} FROM queen.ack('{partition_id}', '{}', consumer_group => '{group}', lease_id => {}, {})",
+            ack.key,
+            literal(lease.as_ref()),
+            arguments(ack)
+        );
+        if let Some(rows) = self.call_for_rows(&query) {
+            self.judge_acks(&ticket.place, lease.as_deref(), &acks, &rows);
+        }
+    }
+
+    pub(super) fn ack_batch(&mut self) {
+        let Some(ticket) = self.random_ticket() else { return };
+        let of_place = self.tickets.iter().filter(|other| other.place == ticket.place);
+        let (own, others): (Vec<&Ticket>, Vec<&Ticket>) = of_place.partition(|other| other.lease == ticket.lease);
+        let mut keys: Vec<String> = own.iter().map(|ticket| ticket.key.clone()).collect();
+        keys.retain(|key| *key == ticket.key || !self.random.once_in(4));
+        if self.random.once_in(4) {
+            keys.push(self.random.any(&others).map_or("unknown".to_owned(), |other| other.key.clone()));
+        }
+        let mut seen = BTreeSet::new();
+        keys.retain(|key| seen.insert(key.clone()));
+        if self.random.once_in(4) {
+            keys.reverse();
+        }
+        let acks: Vec<Ack> = keys.iter().map(|key| self.random_ack(key, 20)).collect();
+        let lease = self.random_lease_id(&ticket, &acks);
+        let item = |ack: &Ack| {
+            json!({
+                "partitionId": *ticket.place.partition_id, "transactionId": ack.key, "leaseId": lease,
+                "status": ack.status_word(), "error": ack.error, "reason": ack.reason,
+                "delay": ack.delay.map(|delay| delay as f64 / SECOND as f64),
+            })
+        };
+        let items = Value::from_iter(acks.iter().map(item));
+        let query =
+            format!("SELECT {COLUMNS} FROM queen.ack_batch('{items}', '{}') ORDER BY index", ticket.place.group);
+        if let Some(rows) = self.call_for_rows(&query) {
+            self.judge_acks(&ticket.place, lease.as_deref(), &acks, &rows);
+        }
+    }
+
+    pub(super) fn nack(&mut self) {
+        let Some(ticket) = self.random_ticket() else { return };
+        let ack = self.random_ack(&ticket.key, 0);
+        self.nack_with(&ticket, ack);
+    }
+
+    /// Pushes a message, pops one, and makes it a dead letter.
+    pub(super) fn reject(&mut self) {
+        self.push_batch();
+        self.autocommit();
+        let pop = Pop { batch: 1, partition: None, auto_ack: false, lease_seconds: Some(3600), ..self.random_pop() };
+        if self.pop_with(&pop) > 0 {
+            self.autocommit();
+            self.note_automatic_pauses();
+            let ticket = self.tickets.last().expect("the popped message").clone();
+            self.nack_with(
+                &ticket,
+                Ack { key: ticket.key.clone(), status: Status::Dlq, error: "no", reason: None, delay: None },
+            );
+        }
+    }
+
+    /// Pushes and pops a batch, fails one of its messages, and completes the others.
+    pub(super) fn fail_one(&mut self) {
+        self.push_batch();
+        self.autocommit();
+        let pop = Pop { batch: 10, partition: None, auto_ack: false, lease_seconds: Some(3600), ..self.random_pop() };
+        let messages = self.pop_with(&pop);
+        self.autocommit();
+        self.note_automatic_pauses();
+        let Some(ticket) = self.tickets.get(self.tickets.len() - messages).cloned() else { return };
+        let ack = Ack { key: ticket.key.clone(), status: Status::Retry, error: "no", reason: None, delay: None };
+        self.nack_with(&ticket, ack);
+        self.autocommit();
+        self.ack_this_lease(&ticket.lease);
+    }
+
+    fn nack_with(&mut self, ticket: &Ticket, ack: Ack) {
+        let acks = [ack];
+        let state = self.state();
+        let has_key = |(place, offset, _): &(Place, i64, Answer)| {
+            state.partition(place).stored().iter().any(|message| message.offset == *offset && message.key == ticket.key)
+        };
+        let places: Vec<Place> =
+            self.leased(&state, &ticket.lease).into_iter().filter(has_key).map(|one| one.0).collect();
+        let is_ambiguous = places.iter().any(|place| *place != places[0]);
+        let query =
+            format!("SELECT {COLUMNS} FROM queen.nack('{}', '{}', {})", ticket.lease, ticket.key, arguments(&acks[0]));
+        // If the lease has expired in one of two partitions, the result would not tell which message has failed.
+        let lasts = |place: &Place| {
+            state.position(place).leases().all(|(_, lease)| lease.end.earliest > self.now.latest + 600 * SECOND)
+        };
+        if is_ambiguous && !places.iter().all(lasts) {
+            return;
+        }
+        let Ok(rows) = self.try_call_for_rows(&query, if is_ambiguous { &["QN017"] } else { &[] }) else { return };
+        ensure!(!is_ambiguous, "ambiguous: nack accepts a transaction id that its lease has in two partitions");
+        self.visit_lease(&ticket.lease);
+        match places.first() {
+            Some(place) => self.judge_acks(place, Some(&ticket.lease), &acks, &rows),
+            None => ensure!(!rows[0]["success"].is_true(), "nack accepts a message that its lease does not have"),
+        }
+    }
+
+    /// Completes a message and pushes another with `queen.transaction`.
+    pub(super) fn ack_and_push(&mut self) {
+        let Some(Ticket { place, offset, key, lease }) = self.random_ticket() else { return };
+        let (push, state) = (self.push_anywhere(), self.state());
+        let operations = json!([
+            {"type": "push", "items": [self.item(&push)]},
+            {"type": "ack", "partitionId": *place.partition_id, "transactionId": key, "leaseId": *lease,
+             "consumerGroup": place.group},
+        ]);
+        let Some(result) = self.call(&format!("SELECT queen.transaction('{operations}')")) else { return };
+        let arrivals = self.arrivals(vec![push]);
+        if result["success"].is_true() {
+            ensure!(self.store(&arrivals)[0].is_some(), "transaction succeeds without storing its message");
+            let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
+            return self.judge_acks(&place, Some(&lease), &acks, &[json!({"success": true})]);
+        }
+        let is_leased = self.leased(&state, &lease).contains(&(place.clone(), offset, Answer::Yes));
+        let is_valid = is_leased && offset >= state.partition(&place).start;
+        ensure!(!is_valid || arrivals[0].is_duplicate.is_possible(), "transaction fails without a reason");
+    }
+
+    fn judge_acks(&mut self, place: &Place, lease: Option<&str>, acks: &[Ack], rows: &[Value]) {
+        ensure_same!(rows.len(), acks.len(), "the number of results");
+        self.hold(Hold::Visit(place.queue, place.group, Some(place.partition)));
+        let state = self.state();
+        let position = state.exists(place).then(|| state.position(place));
+        let has_lease = |id| position.iter().any(|position| position.leases().any(|(_, lease)| &*lease.id == id));
+        if !lease.is_none_or(has_lease) {
+            let is_refused = rows.iter().all(|row| !row["success"].is_true());
+            return ensure!(is_refused, "twice: an ack succeeds in {place} with a lease that has ended");
+        }
+        if position.is_some_and(|position| position.is_parallel) {
+            acks.iter().zip(rows).for_each(|(ack, row)| self.judge_parallel_ack(&state, place, lease, ack, row));
+        } else {
+            self.judge_ordered_acks(&state, place, lease.is_some(), acks, rows);
+        }
+    }
+
+    fn judge_ordered_acks(&mut self, state: &State, place: &Place, has_lease_id: bool, acks: &[Ack], rows: &[Value]) {
+        let position = state.position(place);
+        let (last, is_leased) = match position.ordered_lease() {
+            Some((last, lease)) => (last, self.is_live(place, last, lease)),
+            None => (i64::MAX, Answer::No),
+        };
+        let mut outcomes = Vec::new();
+        for is_leased in is_leased.possibilities() {
+            // An expired lease may still limit what can be acknowledged without a lease id.
+            for last_offset in if is_leased { vec![last] } else { vec![last, i64::MAX] } {
+                let call = Call { place, acks, has_lease_id, is_leased, last_offset, now: self.now };
+                outcomes.extend(ordered_acks::outcomes(state, &call));
+            }
+        }
+        let agrees = |(row, expected): (&Value, &AckResult)| match row.get("error") {
+            None => expected.error.is_none(),
+            Some(_) => ack_result(row) == *expected,
+        };
+        let Some(outcome) = outcomes.iter().find(|outcome| rows.iter().zip(&outcome.results).all(agrees)) else {
+            violation!("the results of acks in {place} differ from those of the model: {:?}", outcomes[0].results);
+        };
+        if position.floor + 1 >= state.partition(place).start && rows[0].get("settled").is_some() {
+            let settled: i64 = rows.iter().map(|row| row["settled"].as_i64().unwrap_or(0)).sum();
+            ensure_same!(settled, outcome.position.floor - position.floor, "the number of settled messages");
+        }
+        if let Some(offset) = outcome.dead_letter {
+            self.add_dead_letter(state, place, offset, position.failures.count);
+        }
+        if outcome.position != position {
+            self.write_position(place, outcome.position.clone());
+        }
+    }
+
+    fn judge_parallel_ack(&mut self, state: &State, place: &Place, lease: Option<&str>, ack: &Ack, row: &Value) {
+        let (position, options) = (state.position(place), state.options(place.queue));
+        let offsets: Vec<i64> =
+            state.partition(place).stored().iter().filter(|m| m.key == ack.key).map(|m| m.offset).collect();
+        let mut leased = position.leases().filter(|(offset, _)| offsets.contains(offset));
+        let leased = leased.find(|(_, held)| lease.map_or(ack.status == Status::Completed, |id| &*held.id == id));
+        let is_valid = leased.map_or(Answer::No, |(offset, lease)| self.is_live(place, offset, lease));
+        let is_settled = offsets.iter().any(|&offset| position.is_settled(offset));
+        // `queen.transaction` does not report a noop.
+        let is_noop = row["noop"].as_bool().unwrap_or(leased.is_none());
+        ensure!(!is_noop || is_settled, "lost: an ack reports {} of {place} as settled, which it is not", ack.key);
+        let is_applied = row["success"].is_true() && !is_noop;
+        ensure!(
+            is_valid.allows(is_applied),
+            "the ack of {} in {place} returns {row}, but valid is {is_valid:?}",
+            ack.key
+        );
+        let Some((offset, _)) = leased.filter(|_| is_applied) else { return };
+        let mut progress = position.progress(offset);
+        let flags = (row["dlq"] == true, row["dropped"] == true);
+        let fates = ack.fates(&progress.failures, options, self.now);
+        let Some(&fate) = fates.iter().find(|&&fate| flags == (fate == Fate::DeadLetter, fate == Fate::Dropped)) else {
+            violation!("the ack of offset {offset} of {place} returns {row}, but the model has {fates:?}");
+        };
+        ensure!(row["settled"].as_i64().is_none_or(|n| n == i64::from(fate != Fate::Returns)), "settled in {row}");
+        if fate == Fate::DeadLetter {
+            self.add_dead_letter(state, place, offset, progress.failures.count);
+        }
+        if fate != Fate::Returns {
+            return self.write_progress(place, offset, Progress::settled());
+        }
+        progress.failures.add(ack, options, self.now);
+        if ack.status == Status::Retry {
+            progress.attempts -= 1;
+            progress.deferrals += 1;
+        }
+        self.write_progress(place, offset, Progress { lease: None, ..progress });
+    }
+
+    pub(super) fn cancel(&mut self) {
+        let state = self.state();
+        let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
+        if let Some(key) = self.random.any(&timers_in_order(&state)).filter(|_| self.random.once_in(3)) {
+            let id = literal(state.timers[&key].push.message_id.as_ref());
+            let Some(result) = self.call(&format!("SELECT queen.cancel('{}', {id}, '{group}')", key.0)) else { return };
+            ensure_same!(result, "cancelled", "the result of cancelling a scheduled message");
+            return self.remove_timer(key.0, key.1);
+        }
+        let Some(place) = state.place(queue, group, partition) else { return };
+        let stored = state.partition(&place).stored();
+        let Some(message) = self.random.any(&stored[stored.len().saturating_sub(8)..]) else { return };
+        let (position, offset) = (state.position(&place), message.offset);
+        let progress = position.progress(offset);
+        let is_stopped = self.held_by_others().any(|hold| hold.stops(queue, group) || hold.visits(&place));
+        let may_be_ordered =
+            !state.is_parallel(&place) || position.ordered_lease().is_some() || (is_stopped && !position.is_parallel);
+        let errors: &[&str] = if may_be_ordered && !progress.is_settled { &["22023"] } else { &[] };
+        let sql = format!("SELECT queen.cancel('{queue}', '{}', '{group}') -- offset {offset} of {place}", message.id);
+        let Ok(result) = self.try_call(&sql, errors) else { return };
+        self.hold(Hold::Group(queue, group));
+        let is_leased = progress.lease.map_or(Answer::No, |lease| self.is_live(&place, offset, &lease));
+        let is_in_open_pop = self.held_during_call().any(|hold| hold.changes(&place, offset));
+        let is_right = match result.text() {
+            "done" => progress.is_settled,
+            "running" if is_in_open_pop => return,
+            "running" => is_leased.is_possible() && state.is_parallel(&place),
+            "cancelled" => !progress.is_settled && !is_leased.is_sure() && state.is_parallel(&place),
+            _ => false,
+        };
+        ensure!(is_right, "cancel returns {result} for offset {offset} of {place}");
+        if !progress.is_settled {
+            self.write_progress(&place, offset, Progress::settled());
+        }
+    }
+}
+
+/// Returns the arguments that `ack` and `nack` share.
+fn arguments(ack: &Ack) -> String {
+    let delay = literal(ack.delay.map(|delay| format!("{delay} us")));
+    format!(
+        "status => '{}', error => '{}', reason => {}, delay => {delay}",
+        ack.status_word(),
+        ack.error,
+        literal(ack.reason)
+    )
+}
+
+fn ack_result(row: &Value) -> AckResult {
+    let known = |error: &str| ERRORS.into_iter().find(|known| error.starts_with(known)).unwrap_or("another error");
+    ensure!(row["success"].is_true() == row["error"].is_null(), "an ack returns {row}");
+    let noop = row["noop"].is_true();
+    AckResult {
+        error: row["error"].as_str().map(known),
+        // The documents do not say whether a noop reports that another ack of the call has ended the lease.
+        lease_released: row["lease_released"].is_true() && !noop,
+        dlq: row["dlq"].is_true(),
+        dropped: row["dropped"].is_true(),
+        noop,
+    }
+}

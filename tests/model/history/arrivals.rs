@@ -1,0 +1,137 @@
+//! Judges the messages that a call has stored: each was pushed, none is missing or a duplicate, and they are in order.
+
+use super::History;
+use super::work::Hold;
+use crate::connection::Json;
+use crate::reference::duplicates::{Push, Unique};
+use crate::reference::{Message, Partition, State};
+use crate::time::{Answer, Moment};
+use serde_json::{Map, Value};
+use std::rc::Rc;
+
+#[derive(Clone)]
+pub struct Arrival {
+    pub push: Push,
+    pub is_duplicate: Answer,
+    /// A partition stores its arrivals in the order of their ranks.
+    pub rank: Moment,
+}
+
+impl History {
+    pub(super) fn is_duplicate(&self, state: &State, push: &Push) -> Answer {
+        let answer = state.is_duplicate(push, self.now, |place, offset| self.may_have_been_taken(place, offset));
+        match push.unique {
+            _ if self.is_alone() => answer,
+            // The push is stored if it cannot keep the original from being popped until its commit.
+            Some(Unique::Started) => answer.and(Answer::Maybe),
+            // A group that is being created or moved back may still need the original.
+            Some(Unique::Settled) if self.held_during_call().any(|hold| matches!(hold, Hold::Group(..))) => {
+                answer.or(Answer::Maybe)
+            }
+            _ => answer,
+        }
+    }
+
+    /// Decides which of these pushes are duplicates if they are stored now, in this order.
+    pub(super) fn arrivals(&self, pushes: Vec<Push>) -> Vec<Arrival> {
+        let state = self.state();
+        let has_window = |push: &Push| state.options(push.queue).duration("dedupWindowSeconds").is_some();
+        let mut arrivals: Vec<Arrival> = Vec::new();
+        for mut push in pushes {
+            push.is_deduplicated &= has_window(&push);
+            let mut is_duplicate = self.is_duplicate(&state, &push);
+            if arrivals.iter().any(|earlier| push.repeats(&earlier.push)) {
+                is_duplicate = is_duplicate.or(if push.is_deduplicated { Answer::Yes } else { Answer::Maybe });
+            }
+            arrivals.push(Arrival { push, is_duplicate, rank: Moment::exactly(arrivals.len() as i64) });
+        }
+        arrivals
+    }
+
+    /// Takes the pending pushes for a call that stores them before the commit.
+    pub(super) fn arrivals_before_commit(&mut self) -> Vec<Arrival> {
+        let pending = std::mem::take(&mut self.work().pending);
+        let mut arrivals = self.arrivals(pending);
+        for arrival in arrivals.iter_mut().filter(|arrival| arrival.push.unique == Some(Unique::Started)) {
+            // The original may still be popped before the commit.
+            arrival.is_duplicate = Answer::No;
+        }
+        arrivals
+    }
+
+    pub(super) fn store_at_prepare(&mut self) {
+        for arrival in self.arrivals_before_commit() {
+            self.hold(Hold::Append(arrival.push.queue));
+            self.work().prepared.push(arrival);
+        }
+    }
+
+    pub(super) fn store_at_commit(&mut self) {
+        let pending = std::mem::take(&mut self.work().pending);
+        let mut arrivals = std::mem::take(&mut self.work().prepared);
+        arrivals.extend(self.arrivals(pending));
+        if !arrivals.is_empty() {
+            self.store(&arrivals);
+        }
+    }
+
+    /// Reads the new messages, and compares them with the arrivals. Returns the stored message for each arrival.
+    pub(super) fn store(&mut self, arrivals: &[Arrival]) -> Vec<Option<Rc<Message>>> {
+        let mut stored: Vec<Option<Rc<Message>>> = vec![None; arrivals.len()];
+        for row in self.read_new_messages() {
+            let (queue, partition) = (self.name(row["queue"].text()), self.name(row["partition"].text()));
+            let is_this = |&index: &usize| {
+                let push = &arrivals[index].push;
+                (push.queue, push.partition, Some(push.number)) == (queue, partition, row["n"].as_i64())
+                    && push.key.as_ref().is_none_or(|key| row["transaction_id"] == *key)
+                    && push.message_id.as_ref().is_none_or(|id| row["message_id"] == *id)
+                    && stored[index].is_none()
+            };
+            let index = (0..arrivals.len()).find(is_this).unwrap_or_else(|| violation!("nobody has pushed {row}"));
+            let Arrival { push, is_duplicate, rank } = &arrivals[index];
+            ensure!(!is_duplicate.is_sure(), "twice: the duplicate {row} is stored");
+            for (earlier, _) in arrivals.iter().zip(&stored).filter(|(_, stored)| stored.is_some()) {
+                let is_same_partition = (earlier.push.queue, earlier.push.partition) == (queue, partition);
+                let has_overtaken = is_same_partition && rank.is_before(earlier.rank).is_sure();
+                ensure!(!has_overtaken, "order: {:?} is stored before {row}", earlier.push);
+            }
+            ensure!(push.deadline.is_none_or(|deadline| row["deadline"] == deadline), "{row} has lost its header");
+            let message = Rc::new(Message {
+                offset: row["offset"].number(),
+                id: row["message_id"].text().to_owned(),
+                key: row["transaction_id"].text().to_owned(),
+                number: push.number,
+                stored_at: row["stored_at"].number(),
+                deadline: row["deadline"].as_i64(),
+                is_deduplicated: push.is_deduplicated,
+            });
+            stored[index] = Some(message.clone());
+            let id: Rc<str> = row["partition_id"].text().into();
+            self.change(move |state| {
+                let new = || Partition { id: id.clone(), ..Partition::default() };
+                let partition = state.queue_mut(queue).partitions.entry(partition).or_insert_with(new);
+                ensure_same!((&id, message.offset), (&partition.id, partition.last_offset() + 1), "a new offset");
+                partition.messages.push(message.clone());
+            });
+        }
+        for (arrival, stored) in arrivals.iter().zip(&stored) {
+            self.hold(Hold::Append(arrival.push.queue));
+            ensure!(stored.is_some() || arrival.is_duplicate.is_possible(), "lost: {:?} is not stored", arrival.push);
+        }
+        stored
+    }
+
+    fn read_new_messages(&self) -> Vec<Value> {
+        let state = self.state();
+        let partitions = state.queues.values().flat_map(|queue| queue.partitions.values());
+        let known: Map<String, Value> = partitions.map(|p| (p.id.to_string(), p.last_offset().into())).collect();
+        self.session().connection.read_rows(&format!(
+            r#"SELECT queue, partition, partition_id, "offset", message_id, transaction_id, payload -> 'n' AS n,
+                      micros(created_at) AS stored_at, micros((headers ->> 'x-deadline')::timestamptz) AS deadline
+                 FROM queen.messages(max_rows => 1000000)
+                WHERE queue NOT LIKE '%.dead' AND "offset" > coalesce(('{}'::jsonb ->> partition_id::text)::bigint, -1)
+                ORDER BY 1, 2, 4"#,
+            Value::Object(known)
+        ))
+    }
+}

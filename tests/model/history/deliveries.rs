@@ -1,0 +1,265 @@
+//! Judges what a pop has done: nothing twice, nothing early, in order, and within the limits.
+
+use super::pops::Pop;
+use super::work::Hold;
+use super::{History, Ticket};
+use crate::connection::Json;
+use crate::reference::failures::{Failures, is_undeliverable};
+use crate::reference::position::{Lease, Position, Progress};
+use crate::reference::{Message, Name, Place, State};
+use crate::time::{Moment, SECOND};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// So many waiting messages end `windowBuffer`.
+const FULL_WINDOW: i64 = 100;
+
+/// The rows of a pop from one partition, by offset. A message without a row was given up as undeliverable.
+pub type Taken<'a> = BTreeMap<i64, Option<&'a Value>>;
+
+impl History {
+    pub(super) fn judge_pop(&mut self, pop: &Pop, rows: &[Value]) {
+        ensure!(rows.len() <= pop.batch, "limit: the pop returns {} messages", rows.len());
+        let is_leased_right =
+            |row: &Value| row["lease_id"] == rows[0]["lease_id"] && row["lease_id"].is_null() == pop.auto_ack;
+        ensure!(rows.iter().all(is_leased_right), "the messages of a pop do not have one lease");
+        let before = self.state();
+        let mut places: Vec<Place> =
+            pop.queues.iter().flat_map(|queue| before.places_of_group(queue, pop.group)).collect();
+        places.retain(|place| pop.partition.is_none_or(|name| name == place.partition));
+        let mut delivered: Vec<(Place, Vec<i64>)> = Vec::new();
+        for place in places {
+            let own = rows.iter().filter(|row| row["queue"] == place.queue && row["partition"] == place.partition);
+            let offsets: Vec<i64> = own.clone().map(|row| row["offset"].number()).collect();
+            let mut taken: Taken<'_> = own.map(|row| (row["offset"].number(), Some(row))).collect();
+            ensure!(before.is_parallel(&place) || offsets.is_sorted(), "order: the pop returns {offsets:?} of {place}");
+            ensure!(taken.len() == offsets.len(), "twice: the pop returns {offsets:?} of {place}");
+            taken.extend(self.read_given_up(&before, &place, &offsets).into_iter().map(|offset| (offset, None)));
+            if !taken.is_empty() {
+                self.judge_taken(&before, pop, &place, &taken);
+            }
+            delivered.push((place, offsets));
+        }
+        let known: usize = delivered.iter().map(|(_, offsets)| offsets.len()).sum();
+        ensure!(known == rows.len(), "the pop returns messages of a queue or partition that it must not read");
+        let partitions = delivered.iter().filter(|(_, offsets)| !offsets.is_empty()).count();
+        ensure!(pop.max_partitions == 0 || partitions <= pop.max_partitions, "limit: {partitions} partitions");
+        for queue in &pop.queues {
+            self.hold(Hold::Visit(queue, pop.group, pop.partition));
+        }
+        let after = self.state();
+        for (place, _) in delivered.iter().filter(|(place, offsets)| !offsets.is_empty() && after.is_parallel(place)) {
+            if !pop.auto_ack {
+                self.check_concurrency(&after, place);
+            }
+        }
+        self.check_nothing_is_left(&before, pop, &delivered);
+    }
+
+    /// Returns the offsets that the pop has settled without returning them, among those that may be undeliverable.
+    fn read_given_up(&self, state: &State, place: &Place, delivered: &[i64]) -> Vec<i64> {
+        let position = state.position(place);
+        let is_candidate = |message: &Message| {
+            let attempts = position.progress(message.offset).attempts;
+            is_undeliverable(message, attempts, state.options(place.queue), self.now).is_possible()
+                && !delivered.contains(&message.offset)
+                && !self.is_changed_by_others(place, message.offset)
+        };
+        let unsettled = position.unsettled(state.partition(place));
+        let candidates: Vec<i64> = unsettled.iter().filter(|m| is_candidate(m)).map(|message| message.offset).collect();
+        if candidates.is_empty() {
+            return candidates;
+        }
+        // A dead letter from before a seek hides the state of its message, so only the tables can tell.
+        let rows = self.session().connection.read_rows(&format!(
+            "SELECT o FROM unnest(ARRAY{candidates:?}) o, queen.message_groups('{id}', o) m,
+                    LATERAL (SELECT gid, pid FROM queen.subscription s JOIN queen.partition p USING (qid)
+                              WHERE p.partition_id = '{id}' AND s.name = m.consumer_group) k
+              WHERE m.consumer_group = '{group}'
+                AND (m.state = 'processed' OR m.state = 'dead_letter' AND (o < m.first_unsettled OR o > m.first_unsettled
+                     AND EXISTS (SELECT FROM queen.parallel_cursor c WHERE (c.gid, c.pid) = (k.gid, k.pid) AND o <= upto)
+                     AND NOT EXISTS (SELECT FROM queen.delivery d
+                                      WHERE (d.gid, d.pid) = (k.gid, k.pid) AND o BETWEEN first_offset AND last_offset)))
+              ORDER BY o",
+            id = place.partition_id,
+            group = place.group
+        ));
+        // A conflating group has skipped all but the last.
+        let skipped = if state.group_at(place).conflates { rows.len().saturating_sub(1) } else { 0 };
+        rows[skipped..].iter().map(|row| row["o"].number()).collect()
+    }
+
+    fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
+        let (options, partition) = (state.options(place.queue), state.partition(place));
+        let position = state.position(place);
+        ensure!(!state.group_at(place).is_paused, "the pop takes messages of {place}, which is paused");
+        if let Some((offset, lease)) = position.ordered_lease() {
+            ensure!(!self.is_live(place, offset, lease).is_sure(), "order: two consumers hold messages of {place}");
+        }
+        for (&offset, row) in taken {
+            let (message, progress) = (partition.message(offset), position.progress(offset));
+            ensure!(offset >= partition.start, "the pop takes offset {offset} of {place}, which retention has removed");
+            ensure!(!progress.is_settled, "twice: the pop takes offset {offset} of {place}, which is settled");
+            let is_leased = progress.lease.is_some_and(|lease| self.is_live(place, offset, &lease).is_sure());
+            ensure!(
+                !is_leased && !self.is_changed_by_others(place, offset),
+                "twice: another consumer has offset {offset} of {place}"
+            );
+            let is_held_back = |message: &Message, option| {
+                let end = options.duration(option).map(|delay| Moment::exactly(message.stored_at + delay));
+                end.is_some_and(|end| self.now.is_before(end).is_sure())
+            };
+            ensure!(!is_held_back(message, "delayedProcessing"), "early: offset {offset} of {place} is delayed");
+            // The window begins with the oldest message of a batch.
+            let oldest = match state.group_at(place).conflates {
+                true => position.unsettled(partition)[0].offset,
+                false => *taken.keys().next().expect("a message"),
+            };
+            let is_full = partition.last_offset() - position.floor >= FULL_WINDOW;
+            ensure!(
+                is_full || !is_held_back(partition.message(oldest), "windowBuffer"),
+                "early: the window of {place}"
+            );
+            self.record_taken(place, offset);
+            let Some(row) = row else { continue };
+            let is_undeliverable = is_undeliverable(message, progress.attempts, options, self.now);
+            ensure!(
+                !is_undeliverable.is_sure(),
+                "limit: offset {offset} of {place} is past its deadline or maxDeliveries"
+            );
+            let content = (row["transaction_id"].text(), row["payload"]["n"].number());
+            ensure_same!(content, (message.key.as_str(), message.number), "offset {offset} of {place}");
+            if let Some(lease) = row["lease_id"].as_str() {
+                self.tickets.push(Ticket {
+                    place: place.clone(),
+                    offset,
+                    key: message.key.clone(),
+                    lease: lease.into(),
+                });
+            }
+        }
+        let seconds = pop.lease_seconds.unwrap_or(options.number("leaseTime"));
+        let id = taken.values().flatten().next().and_then(|row| row["lease_id"].as_str());
+        let is_ordered = !state.is_parallel(place);
+        let lease = id.map(|id| Lease { id: id.into(), end: self.now.plus(seconds * SECOND), is_ordered });
+        if is_ordered {
+            self.take_in_order(state, place, position, taken, lease);
+        } else {
+            self.take_in_parallel(state, place, position, taken, lease);
+        }
+    }
+
+    fn take_in_order(
+        &mut self,
+        state: &State,
+        place: &Place,
+        mut position: Position,
+        taken: &Taken<'_>,
+        lease: Option<Lease>,
+    ) {
+        let (partition, conflates) = (state.partition(place), state.group_at(place).conflates);
+        ensure!(!position.failures.is_pausing(self.now).is_sure(), "early: {place} pauses after a failure");
+        let offsets: Vec<i64> = taken.keys().copied().collect();
+        let first = position.unsettled(partition)[0].offset;
+        if conflates {
+            let delay = state.options(place.queue).duration("delayedProcessing").unwrap_or(0);
+            let newer = partition.messages.get(offsets[offsets.len() - 1] as usize + 1);
+            let is_newest = newer.is_none_or(|newer| newer.stored_at + delay >= self.now.earliest);
+            ensure!(is_newest && taken.values().flatten().count() <= 1, "{offsets:?} is not the newest of {place}");
+        } else {
+            ensure_same!(offsets, Vec::from_iter(first..first + offsets.len() as i64), "order: the offsets of {place}");
+        }
+        position.end_ordered_lease();
+        position.settle_up_to(first - 1);
+        position.failures.pause_end = None;
+        let mut attempt = None;
+        for (&offset, row) in taken {
+            let Some(row) = row else {
+                ensure!(
+                    attempt.is_none(),
+                    "order: offset {offset} of {place} is given up before earlier ones are settled"
+                );
+                self.give_up(state, place, offset, position.failures.count);
+                position.settle_up_to(offset);
+                position.failures = Failures::default();
+                continue;
+            };
+            let progress = position.messages.entry(offset).or_default();
+            progress.attempts += 1;
+            // All rows have the attempt of the first message, and only the first can have failed.
+            let failures = if attempt.is_none() { position.failures.count } else { 0 };
+            let expected = (*attempt.get_or_insert(progress.attempts), failures);
+            let counts = (row["delivery_attempt"].number(), row["failures"].number());
+            ensure_same!(counts, expected, "attempt and failures of offset {offset} of {place}");
+        }
+        let last = offsets[offsets.len() - 1];
+        if lease.is_some() {
+            (position.floor + 1..=last).for_each(|at| position.messages.entry(at).or_default().lease = lease.clone());
+        } else {
+            position.settle_up_to(last);
+            position.failures = Failures::default();
+        }
+        self.write_position(place, position);
+    }
+
+    fn take_in_parallel(
+        &mut self,
+        state: &State,
+        place: &Place,
+        mut position: Position,
+        taken: &Taken<'_>,
+        lease: Option<Lease>,
+    ) {
+        position.turn_parallel();
+        let mut keys = BTreeSet::new();
+        for (&offset, row) in taken {
+            let mut progress = position.progress(offset);
+            let is_pausing = progress.failures.is_pausing(self.now).is_sure();
+            ensure!(!is_pausing, "early: offset {offset} of {place} pauses after a failure");
+            let Some(row) = row else {
+                self.give_up(state, place, offset, progress.failures.count);
+                self.write_progress(place, offset, Progress::settled());
+                continue;
+            };
+            progress.attempts += 1;
+            let deferrals = row["deferrals"].as_i64().unwrap_or(progress.deferrals);
+            let counts = (row["delivery_attempt"].number(), row["failures"].number(), deferrals);
+            let expected = (progress.attempts, progress.failures.count, progress.deferrals);
+            ensure_same!(counts, expected, "attempt, failures and deferrals of offset {offset} of {place}");
+            if lease.is_none() {
+                self.write_progress(place, offset, Progress::settled());
+                continue;
+            }
+            let key = row["transaction_id"].text();
+            ensure!(keys.insert(key), "ambiguous: one lease has two messages of {place} with the transaction id {key}");
+            progress.failures.pause_end = None;
+            self.hold(Hold::Leased(place.clone(), offset));
+            self.write_progress(place, offset, Progress { lease: lease.clone(), ..progress });
+        }
+    }
+
+    fn give_up(&mut self, state: &State, place: &Place, offset: i64, failures: i64) {
+        if state.options(place.queue).keeps_dead_letters() {
+            self.add_dead_letter(state, place, offset, failures);
+        }
+    }
+
+    fn check_concurrency(&self, state: &State, place: &Place) {
+        let mut at_work: BTreeSet<(Name, i64)> = BTreeSet::new();
+        for other in state.places_of_group(place.queue, place.group) {
+            let position = state.position(&other);
+            let is_live =
+                |(offset, lease): &(i64, &Lease)| !lease.is_ordered && self.is_live(&other, *offset, lease).is_sure();
+            at_work.extend(position.leases().filter(is_live).map(|(offset, _)| (other.partition, offset)));
+            at_work.extend(self.held_by_others().filter_map(|hold| match hold {
+                Hold::Leased(held, offset) if *held == other => Some((other.partition, *offset)),
+                _ => None,
+            }));
+        }
+        let here = at_work.iter().filter(|(partition, _)| *partition == place.partition).count();
+        for (option, count) in [("concurrency", at_work.len()), ("partitionConcurrency", here)] {
+            let limit = state.options(place.queue).limit(option).unwrap_or(i64::MAX);
+            ensure!(count as i64 <= limit, "limit: {option} is {limit}, but {place} works on {at_work:?}");
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Judges what a pop or `wait` has missed: a due message must be found without a further push.
+
+use super::History;
+use super::pops::Pop;
+use super::work::Hold;
+use crate::connection::Json;
+use crate::reference::failures::is_undeliverable;
+use crate::reference::position::Lease;
+use crate::reference::{Message, Name, Place, State};
+use crate::time::{MILLISECOND, Moment, SECOND};
+use std::collections::BTreeSet;
+
+/// A parallel partition may deliver this much after the end of a lease or pause.
+const PARALLEL_LATENESS: i64 = 100 * MILLISECOND;
+
+impl History {
+    /// Returns the offsets that a pop at the time `now` must be able to get.
+    fn due_offsets(&self, state: &State, place: &Place, now: Moment) -> Vec<i64> {
+        let (queue, mut position) = (&state.queues[place.queue], state.position(place));
+        let is_parallel = state.is_parallel(place);
+        let is_visited = self.held_during_call().any(|hold| hold.visits(place));
+        let is_stopped = |hold: &Hold| hold.stops(place.queue, place.group) || *hold == Hold::Position(place.clone());
+        if state.group_at(place).is_paused
+            || self.held_during_call().any(is_stopped)
+            || (is_visited && !position.is_parallel)
+            || (is_parallel && self.may_be_at_limit(state, place, now))
+        {
+            return Vec::new();
+        }
+        let lately = now.plus(if is_parallel { -PARALLEL_LATENESS } else { 0 });
+        let has_ended = |offset, lease: &Lease| lease.end.is_before(lately).is_sure() && !self.is_own(place, offset);
+        if position.ordered_lease().is_some_and(|(offset, lease)| !has_ended(offset, lease)) {
+            return Vec::new();
+        }
+        if is_parallel {
+            position.turn_parallel();
+        }
+        let is_due = |message: &Message| {
+            let (offset, progress) = (message.offset, position.progress(message.offset));
+            let was_taken = is_parallel && self.may_have_been_taken(place, offset);
+            // A redelivery keeps the time to which an earlier delay has put it off.
+            let delay = if was_taken { queue.longest_delay } else { queue.options.delay() };
+            (delay == 0 || Moment::exactly(message.stored_at + delay).is_before(lately).is_sure())
+                && progress.lease.is_none_or(|lease| has_ended(offset, &lease))
+                && !progress.failures.is_pausing(lately).or(position.failures.is_pausing(lately)).is_possible()
+                && !(was_taken && is_visited)
+        };
+        let unsettled = position.unsettled(state.partition(place));
+        let messages = unsettled.iter().take_while(|message| is_parallel || is_due(message));
+        messages.filter(|message| is_due(message)).map(|message| message.offset).collect()
+    }
+
+    fn may_be_at_limit(&self, state: &State, place: &Place, now: Moment) -> bool {
+        let mut at_work: BTreeSet<(Name, i64)> = BTreeSet::new();
+        for other in state.places_of_group(place.queue, place.group) {
+            let position = state.position(&other);
+            // An open transaction that has acknowledged a message also holds the others of its lease.
+            let is_held = self.held_during_call().chain(&self.session().work.holds).any(|hold| hold.visits(&other));
+            let may_last =
+                |(_, lease): &(i64, &Lease)| is_held || now.is_before(lease.end.plus(PARALLEL_LATENESS)).is_possible();
+            at_work.extend(position.leases().filter(may_last).map(|(offset, _)| (other.partition, offset)));
+            at_work.extend(self.held_during_call().chain(&self.session().work.holds).filter_map(|hold| match hold {
+                Hold::Message(held, offset) if *held == other => Some((other.partition, *offset)),
+                _ => None,
+            }));
+        }
+        let here = at_work.iter().filter(|(partition, _)| *partition == place.partition).count();
+        let is_reached =
+            |option, count| state.options(place.queue).limit(option).is_some_and(|limit| count as i64 >= limit);
+        is_reached("concurrency", at_work.len()) || is_reached("partitionConcurrency", here)
+    }
+
+    /// Checks that a pop that had room for more has left no due message. `delivered` has the offsets that it returned.
+    pub(super) fn check_nothing_is_left(&self, before: &State, pop: &Pop, delivered: &[(Place, Vec<i64>)]) {
+        if delivered.iter().map(|(_, offsets)| offsets.len()).sum::<usize>() == pop.batch {
+            return;
+        }
+        let partitions = delivered.iter().filter(|(_, offsets)| !offsets.is_empty()).count();
+        let after = self.state();
+        for (place, offsets) in delivered {
+            let is_read = after.group_at(place).reads_all || pop.partition.is_some();
+            if !is_read || (offsets.is_empty() && partitions > 0 && partitions == pop.max_partitions) {
+                continue;
+            }
+            let (position, partition) = (before.position(place), before.partition(place));
+            let due = self.due_offsets(before, place, self.now);
+            let mut keys = BTreeSet::new();
+            // A batch ends before a repeated transaction id or an undeliverable message. The messages of an expired
+            // lease come one at a time.
+            let ends_batch = |message: &std::rc::Rc<Message>| {
+                let progress = position.progress(message.offset);
+                !keys.insert(message.key.clone())
+                    || is_undeliverable(message, progress.attempts, before.options(place.queue), self.now).is_possible()
+                    || (before.is_parallel(place) && progress.lease.is_some())
+            };
+            let may_end_early =
+                before.group_at(place).conflates || position.unsettled(partition).iter().any(ends_batch);
+            let is_at_limit = before.is_parallel(place) && self.may_be_at_limit(&after, place, self.now);
+            if (!offsets.is_empty() && may_end_early) || is_at_limit {
+                continue;
+            }
+            let left =
+                due.iter().find(|&&offset| !offsets.contains(&offset) && !after.position(place).is_settled(offset));
+            if let Some(offset) = left {
+                violation!("hidden: the pop has left offset {offset} of {place}, which is due");
+            }
+        }
+    }
+
+    fn first_due(&self, queue: Name, group: Name, now: Moment) -> Option<(Place, i64)> {
+        self.committed.group(queue, group).filter(|group| group.reads_all)?;
+        let due = |place: Place| Some((place.clone(), *self.due_offsets(&self.committed, &place, now).first()?));
+        self.committed.places_of_group(queue, group).into_iter().find_map(due)
+    }
+
+    /// Checks that `wait` reports each group that has a due message.
+    pub(super) fn check_wait(&mut self) {
+        for (queue, group) in self.committed.groups() {
+            self.check_wait_of(queue, group);
+        }
+    }
+
+    pub(super) fn check_wait_of(&mut self, queue: Name, group: Name) {
+        // The observer sees what the session sees that is always in autocommit mode.
+        self.current = 0;
+        self.just_released.clear();
+        if let Some((place, offset)) = self.first_due(queue, group, Moment::exactly(self.now.latest)) {
+            let is_ready = self.observer.read(&format!("CALL queen.wait('{queue}', '{group}', 0)"));
+            ensure!(is_ready.is_true(), "hidden: wait does not report offset {offset} of {place}, which is due");
+        }
+    }
+
+    /// Sleeps in `wait` or `wait_any` for a message that is due within a second.
+    pub(super) fn wait(&mut self) {
+        let (queue, group) = (self.random_queue(), self.random_group());
+        self.just_released.clear();
+        let Some((place, offset)) = self.first_due(queue, group, Moment::exactly(self.now.latest + 6 * SECOND / 5))
+        else {
+            return;
+        };
+        let (sql, ready) = match self.random.once_in(2) {
+            true => (format!("CALL queen.wait('{queue}', '{group}', 10000)"), true.into()),
+            false => (format!("CALL queen.wait_any('{{{queue}}}', '{group}', 10000)"), format!("{{{queue}}}").into()),
+        };
+        ensure!(
+            self.call(&sql) == Some(ready),
+            "hidden: wait has slept through the time of offset {offset} of {place}"
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! An operator's calls for groups: seek, pause, a new start, and drops.
+
+use super::work::Hold;
+use super::{History, literal};
+use crate::connection::Json;
+use crate::reference::position::Position;
+use crate::reference::{Name, QUEUE_MODE};
+use crate::themes::BY_NAME;
+
+impl History {
+    /// Returns the time of a message of the queue, or the time before all.
+    fn random_time(&mut self, queue: Name) -> i64 {
+        let state = self.state();
+        let messages = state.queues[queue].partitions.values().flat_map(|partition| partition.stored());
+        let times: Vec<i64> = messages.map(|message| message.stored_at).collect();
+        self.random.any(&times).filter(|_| self.random.once_in(2)).unwrap_or(i64::MIN)
+    }
+
+    pub(super) fn seek(&mut self) {
+        let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
+        let state = self.state();
+        let only = Some(partition).filter(|_| self.random.once_in(3) || group == BY_NAME);
+        // `None` is the end.
+        let time = Some(self.random_time(queue)).filter(|_| self.random.once_in(2));
+        let is_new = state.group(queue, group).is_none();
+        let is_missing = only.is_some_and(|name| !state.queues[queue].partitions.contains_key(name));
+        if is_missing || (is_new && time != Some(i64::MIN) && self.is_appending()) {
+            return;
+        }
+        let target = time.map_or("to_end => true".to_owned(), |time| format!("to_timestamp => {}", timestamp(time)));
+        let sql = format!("SELECT queen.seek('{queue}', '{group}', {target}, partition => {})", literal(only));
+        let Some(moved) = self.call(&sql) else { return };
+        self.hold(Hold::Group(queue, group));
+        if is_new {
+            let new = self.new_group(time.unwrap_or(self.now.earliest), only.is_none());
+            self.change(move |state| _ = state.queue_mut(queue).groups.insert(group, new.clone()));
+        }
+        let state = self.state();
+        let mut places = state.places_of_group(queue, group);
+        places.retain(|place| only.is_none_or(|name| name == place.partition));
+        ensure_same!(moved.number(), places.len() as i64, "the result of seek");
+        for place in places {
+            let partition = state.partition(&place);
+            let floor = partition.offset_before(time.unwrap_or(i64::MAX)).max(partition.start - 1);
+            let is_parallel = state.position(&place).is_parallel;
+            self.write_position(&place, Position { is_parallel, ..Position::after(floor) });
+        }
+    }
+
+    pub(super) fn pause(&mut self) {
+        let (queue, group) = (self.random_queue(), self.random_group());
+        self.set_paused(queue, group, true);
+    }
+
+    pub(super) fn resume(&mut self) {
+        let state = self.state();
+        let mut paused = state.groups();
+        paused.retain(|(queue, group)| state.queues[queue].groups[group].is_paused);
+        if let Some((queue, group)) = self.random.any(&paused) {
+            self.set_paused(queue, group, false);
+        }
+    }
+
+    pub(super) fn set_paused(&mut self, queue: Name, name: Name, is_paused: bool) {
+        let function = if is_paused { "pause_group" } else { "resume_group" };
+        let Some(has_changed) = self.call(&format!("SELECT queen.{function}('{queue}', '{name}')")) else { return };
+        let state = self.state();
+        let changed = state.group(queue, name).filter(|group| group.is_paused != is_paused);
+        ensure_same!(has_changed.is_true(), changed.is_some(), "the result of {function}");
+        if let Some(id) = changed.map(|group| group.id) {
+            self.change(move |state| state.change_group(queue, id, |group| group.is_paused = is_paused));
+        }
+    }
+
+    pub(super) fn set_subscription(&mut self) {
+        let (queue, group) = (self.random_queue(), self.random_group());
+        if group == QUEUE_MODE || self.held_by_others().next().is_some() {
+            return;
+        }
+        let (start, before) = (self.random_time(queue), self.state());
+        self.call(&format!("SELECT queen.set_subscription('{group}', {})", timestamp(start)));
+        for (queue, _) in before.groups().into_iter().filter(|(_, name)| *name == group) {
+            let id = before.queues[queue].groups[group].id;
+            self.change(move |state| state.change_group(queue, id, |group| group.start = start));
+            // An empty pop may count as reading a partition, and then the group stays where it is.
+            for place in before.places_of_group(queue, group) {
+                let settled = self.observer.read(&format!(
+                    "SELECT settled FROM queen.group_partitions WHERE partition_id = '{}' AND consumer_group = '{group}'",
+                    place.partition_id
+                ));
+                let visible = |position: &Position| position.floor.max(before.partition(&place).start - 1);
+                let (old, new) = (before.position(&place), self.state().position(&place));
+                if visible(&old) != visible(&new) && settled == visible(&old) {
+                    self.write_position(&place, old);
+                }
+            }
+        }
+    }
+
+    pub(super) fn drop_group(&mut self) {
+        let (queue, group, keeps_subscription) = (self.random_queue(), self.random_group(), self.random.once_in(2));
+        let sql = format!("SELECT queen.drop_consumer_group('{group}', '{queue}', {})", !keeps_subscription);
+        let Some(cursors) = self.call(&sql).map(|count| count.number()) else { return };
+        let state = self.state();
+        let Some(id) = state.group(queue, group).map(|group| group.id) else { return };
+        let mut places = state.places_of_group(queue, group);
+        places.retain(|place| state.position(place).has_cursor);
+        ensure!(cursors >= places.len() as i64, "the drop has removed {cursors} of {} cursors", places.len());
+        self.hold(Hold::Group(queue, group));
+        for place in places {
+            self.hold(Hold::Position(place.clone()));
+            self.change(move |state| {
+                state.change_group(queue, id, |group| _ = group.positions.remove(&place.partition_id))
+            });
+        }
+        if !keeps_subscription {
+            self.change(move |state| _ = state.queue_mut(queue).groups.remove(group));
+        }
+    }
+}
+
+fn timestamp(time: i64) -> String {
+    if time == i64::MIN { "'-infinity'".to_owned() } else { format!("time_at({time})") }
+}

@@ -1,0 +1,129 @@
+//! Judges what housekeeping has removed: old messages, empty partitions and idle groups.
+
+use super::History;
+use super::work::Hold;
+use crate::connection::Json;
+use crate::reference::{Message, Name, Place, QUEUE_MODE, State};
+use crate::time::{Answer, Moment};
+
+impl History {
+    pub(super) fn maintain(&mut self) {
+        let Some(result) = self.call("SELECT queen.maintain()") else { return };
+        let removed = self.judge_removals(false);
+        ensure_same!(result["messagesRemoved"].as_i64().unwrap_or(0), removed, "the number of removed messages");
+        if self.is_alone() {
+            self.check_nothing_old_is_left();
+        }
+        for queue in self.theme.queues {
+            self.hold(Hold::Queue(queue));
+        }
+    }
+
+    /// Only this procedure removes empty partitions. It does nothing if it has run lately.
+    pub(super) fn run_maintenance(&mut self) {
+        self.maintain();
+        self.autocommit();
+        self.call("CALL queen.run_maintenance(30000)");
+        self.judge_removals(!self.committed.is_compatible);
+    }
+
+    /// Returns the number of removed messages.
+    fn judge_removals(&mut self, may_remove_partitions: bool) -> i64 {
+        let connection = self.session().connection.clone();
+        let groups = connection.read_rows("SELECT queue, consumer_group FROM queen.consumer_groups");
+        let partitions = connection.read_rows("SELECT partition_id, log_start FROM queen.partitions");
+        let before = self.state();
+        for (queue, group) in before.groups() {
+            if !groups.iter().any(|row| row["queue"] == queue && row["consumer_group"] == group) {
+                self.judge_idle_drop(&before, queue, group);
+            }
+        }
+        let (state, mut removed) = (self.state(), 0);
+        for (&queue, name, partition) in
+            state.queues.iter().flat_map(|(q, of)| of.partitions.iter().map(move |(&n, p)| (q, n, p)))
+        {
+            let row = partitions.iter().find(|row| row["partition_id"] == *partition.id);
+            ensure!(row.is_some() || may_remove_partitions, "lost: the partition {queue}/{name} is removed");
+            let start = row.map_or(partition.last_offset() + 1, |row| row["log_start"].number());
+            for offset in partition.start..start {
+                // Retention may have run before or after an idle group was dropped.
+                let is_expired = |state| self.is_expired(state, queue, name, partition.message(offset)).is_possible();
+                ensure!(
+                    is_expired(&state) || is_expired(&before),
+                    "lost: retention has removed offset {offset} of {queue}/{name}"
+                );
+                removed += 1;
+            }
+            let (id, is_kept) = (partition.id.clone(), row.is_some());
+            self.change(move |state| {
+                let partitions = &mut state.queue_mut(queue).partitions;
+                partitions.values_mut().filter(|one| one.id == id).for_each(|one| one.start = one.start.max(start));
+                partitions.retain(|_, one| is_kept || one.id != id);
+            });
+        }
+        removed
+    }
+
+    fn judge_idle_drop(&mut self, state: &State, queue: Name, name: Name) {
+        let group = &state.queues[queue].groups[name];
+        let idle_time = state.options(queue).duration("groupIdleSeconds");
+        let Some(idle_time) = idle_time.filter(|_| !group.is_paused && name != QUEUE_MODE) else {
+            violation!("lost: housekeeping has dropped the group {name} of {queue}");
+        };
+        let idle_for = self.now.latest - group.active_at;
+        ensure!(
+            idle_for >= idle_time,
+            "lost: the group {name} of {queue} is dropped as idle {} ms after a pop",
+            idle_for / 1000
+        );
+        let has_waiting = |place: &Place| {
+            let (position, messages) = (state.position(place), &state.partition(place).messages);
+            messages.iter().any(|m| !position.is_settled(m.offset) && m.stored_at + idle_time <= self.now.latest)
+        };
+        let had_messages = state.places_of_group(queue, name).iter().any(has_waiting);
+        ensure!(had_messages, "the group {name} of {queue} is dropped as idle, although no message has waited for it");
+        let id = group.id;
+        self.change(move |state| state.queue_mut(queue).groups.retain(|_, group| group.id != id));
+    }
+
+    fn is_expired(&self, state: &State, queue: Name, partition: Name, message: &Message) -> Answer {
+        let (options, places) = (state.options(queue), state.places_of_partition(queue, partition));
+        let is_older =
+            |since: Moment, age: Option<i64>| age.map_or(Answer::No, |age| since.plus(age).is_before(self.now));
+        let (stored_at, retention) = (Moment::exactly(message.stored_at), options.retention("retentionSeconds"));
+        // In a parallel partition, the age of an unfinished message counts from the end of its lease or pause.
+        let mut is_old = is_older(stored_at, retention);
+        for place in places.iter().filter(|place| state.is_parallel(place)) {
+            let position = state.position(place);
+            for earlier in position.unsettled(state.partition(place)).iter().filter(|m| m.offset <= message.offset) {
+                let progress = position.progress(earlier.offset);
+                let end = progress.lease.map(|lease| lease.end).or(progress.failures.pause_end);
+                is_old = is_old
+                    .and(end.filter(|_| position.is_parallel).map_or(Answer::Yes, |end| is_older(end, retention)));
+            }
+            is_old = is_old.and(Answer::Maybe);
+        }
+        let is_completed = state.is_settled_by_all(&places, message.offset);
+        is_old
+            .or(is_completed.and(is_older(stored_at, options.retention("completedRetentionSeconds"))))
+            .or(is_older(stored_at, options.duration("maxWaitTimeSeconds")))
+    }
+
+    fn check_nothing_old_is_left(&self) {
+        let state = self.state();
+        for (&queue, of_queue) in &state.queues {
+            for (&name, partition) in &of_queue.partitions {
+                let Some(oldest) = partition.stored().first() else { continue };
+                // Messages that were stored together are removed together.
+                let mut together = partition.stored().iter().filter(|message| message.stored_at == oldest.stored_at);
+                let is_expired = together.all(|message| self.is_expired(&state, queue, name, message).is_sure());
+                let may_follow_drop = of_queue.options.duration("groupIdleSeconds").is_some();
+                ensure!(
+                    !is_expired || may_follow_drop,
+                    "retention has left offset {} of {queue}/{name}",
+                    oldest.offset
+                );
+            }
+        }
+    }
+}

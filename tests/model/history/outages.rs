@@ -1,0 +1,111 @@
+//! A history that goes through a crash, a dump and restore, and a failover, each with transactions still open.
+
+use super::History;
+use super::pops::Pop;
+use super::transactions::Mode;
+use crate::connection::Json;
+use queen_tests::Cluster;
+
+const STEPS_BETWEEN_OUTAGES: usize = 80;
+
+impl History {
+    pub fn run_with_outages(&mut self, primary: &Cluster) {
+        self.begin_history(primary);
+        self.make_steps(STEPS_BETWEEN_OUTAGES);
+        self.crash(primary);
+        self.make_steps(STEPS_BETWEEN_OUTAGES);
+        self.restore(primary);
+
+        let standby = primary.start_standby(&[]);
+        self.make_steps(STEPS_BETWEEN_OUTAGES);
+        self.pop_behind_open_pop();
+        self.flush_log();
+        self.log("-- failover");
+        self.observer.wait_for("SELECT flush_lsn >= pg_current_wal_flush_lsn() FROM pg_stat_replication");
+        primary.stop_immediate();
+        standby.promote();
+        self.reconnect(&standby);
+        self.check_views();
+        self.make_steps(STEPS_BETWEEN_OUTAGES);
+        self.drain();
+    }
+
+    /// A crash keeps every commit, except that it may undo the last pops and renewals.
+    fn crash(&mut self, cluster: &Cluster) {
+        self.pop_behind_open_pop();
+        self.flush_log();
+        for durable_step in [Self::push_batch, Self::ack] {
+            durable_step(self);
+            self.autocommit();
+            self.check_views();
+        }
+        let (before, tickets) = (self.committed.clone(), self.tickets.len());
+        // The lease tells whether the pop has survived, so the pop must do nothing else.
+        let is_plain = |(queue, group): &(&'static str, &'static str)| {
+            let options = before.options(queue);
+            before.queues[queue].groups[group].reads_all
+                && !options.is_on("deadlines")
+                && options.limit("maxDeliveries").is_none()
+        };
+        if let Some((queue, group)) = before.groups().into_iter().find(is_plain) {
+            self.pop_with(&Pop { lease_seconds: Some(3600), ..Pop::plain(queue, group, 2) });
+            self.autocommit();
+        }
+        self.log("-- crash");
+        cluster.stop_immediate();
+        cluster.restart();
+        self.reconnect(cluster);
+        let survives = self.tickets.get(tickets).is_some_and(|ticket| {
+            self.observer
+                .read(&format!("SELECT count(*) > 0 FROM queen.renew_leases('{{{}}}', 1)", ticket.lease))
+                .is_true()
+        });
+        if !survives {
+            self.committed = before;
+        }
+        self.check_views();
+    }
+
+    /// A dump has only what is committed.
+    fn restore(&mut self, cluster: &Cluster) {
+        self.pop_behind_open_pop();
+        self.log("-- dump and restore");
+        let dump = cluster.pg_dump(&self.database, &[]);
+        self.database = cluster.empty_database();
+        cluster.pg_restore(&dump, &self.database, &[]);
+        self.sessions.iter_mut().for_each(|session| session.forget_transaction());
+        self.reconnect(cluster);
+        self.check_views();
+    }
+
+    /// Leaves a pop uncommitted, and commits a later pop of the same group.
+    fn pop_behind_open_pop(&mut self) {
+        self.current = 1;
+        if self.session().mode != Mode::Autocommit {
+            self.end_transaction();
+            self.check_views();
+        }
+        self.begin();
+        let pop = Pop { partition: None, starts_late: false, ..self.random_pop() };
+        for session in [1, 0] {
+            self.current = 0;
+            self.push_many();
+            self.autocommit();
+            self.current = session;
+            self.pop_with(&Pop { group: self.theme.groups[0], ..pop.clone() });
+            self.autocommit();
+            self.check_views();
+        }
+    }
+
+    fn flush_log(&self) {
+        self.observer.read("SELECT pg_logical_emit_message(true, 'model', '')");
+    }
+
+    /// Open transactions have rolled back. Prepared ones have survived.
+    fn reconnect(&mut self, cluster: &Cluster) {
+        self.sessions.iter_mut().filter(|session| session.mode != Mode::Prepared).for_each(|s| s.forget_transaction());
+        self.connect(cluster);
+        self.verify();
+    }
+}

@@ -1,0 +1,151 @@
+//! Pushes that are stored at the commit or at once.
+
+use super::{History, literal};
+use crate::connection::Json;
+use crate::reference::Name;
+use crate::reference::duplicates::{Push, Unique};
+use crate::time::{Answer, MILLISECOND};
+use serde_json::{Value, json};
+
+impl History {
+    /// Returns a push whose transaction id is new, repeated or missing.
+    pub(super) fn random_push(&mut self, queue: Name, partition: Name) -> Push {
+        let number = self.next_number();
+        let key = match self.random.below(6) {
+            0 => None,
+            1 => Some(format!("k{}", self.random.below(3))),
+            _ => Some(format!("m{number}")),
+        };
+        let options = self.state().options(queue).clone();
+        let has_deadline = self.random.below(6) < if options.is_on("deadlines") { 4 } else { 1 };
+        let time_left = self.random.pick(&[-1000, 700, 700, 700, 1500, 3_600_000]) * MILLISECOND;
+        Push {
+            queue,
+            partition,
+            number,
+            key,
+            deadline: has_deadline.then_some(self.now.latest + time_left),
+            is_deduplicated: options.duration("dedupWindowSeconds").is_some(),
+            ..Push::default()
+        }
+    }
+
+    pub(super) fn push_anywhere(&mut self) -> Push {
+        let (queue, partition) = (self.random_queue(), self.random_partition());
+        self.random_push(queue, partition)
+    }
+
+    pub(super) fn push(&mut self) {
+        let push = self.push_anywhere();
+        self.push_one(push, "");
+    }
+
+    pub(super) fn push_unique(&mut self) {
+        let (unique, word) = self.random.pick(&[(Unique::Settled, "settled"), (Unique::Started, "started")]);
+        let push = Push { key: Some(word.to_owned()), unique: Some(unique), ..self.push_anywhere() };
+        self.push_one(push, &format!(", unique_until => '{word}'"));
+    }
+
+    fn push_one(&mut self, push: Push, more_arguments: &str) {
+        let query = format!("SELECT status, message_id FROM queen.push({}{more_arguments})", arguments(&push));
+        if let Some(rows) = self.call_for_rows(&query) {
+            self.add_pending(push, &rows[0]);
+        }
+    }
+
+    pub(super) fn push_many(&mut self) {
+        let (queue, partition) = (self.random_queue(), self.random_partition());
+        let mut pushes = Vec::new();
+        for _ in 0..2 + self.random.below(4) {
+            pushes.push(Push { deadline: None, ..self.random_push(queue, partition) });
+        }
+        let payloads: Vec<String> = pushes.iter().map(|push| format!("'{}'", json!({"n": push.number}))).collect();
+        let keys: Vec<String> = pushes.iter().map(|push| literal(push.key.as_ref())).collect();
+        let query = format!(
+            "SELECT status, message_id
+               FROM queen.push_many('{queue}', ARRAY[{}]::jsonb[], '{partition}', ARRAY[{}]::text[]) ORDER BY index",
+            payloads.join(", "),
+            keys.join(", ")
+        );
+        let Some(rows) = self.call_for_rows(&query) else { return };
+        ensure_same!(rows.len(), pushes.len(), "the number of results");
+        for (push, row) in pushes.into_iter().zip(&rows) {
+            self.add_pending(push, row);
+        }
+    }
+
+    /// Judges the result of a push that the commit stores.
+    fn add_pending(&mut self, mut push: Push, result: &Value) {
+        let mut is_duplicate = self.is_duplicate(&self.state(), &push);
+        if let Some(earlier) = self.session().work.pending.iter().find(|earlier| push.repeats(earlier)) {
+            let is_sure = push.is_deduplicated && earlier.is_deduplicated && push.unique.is_none();
+            is_duplicate = is_duplicate.or(if is_sure { Answer::Yes } else { Answer::Maybe });
+        }
+        let is_queued = result["status"] == "queued";
+        let kind = if is_queued { "twice" } else { "lost" };
+        ensure!(is_duplicate.allows(!is_queued), "{kind}: {push:?} has the status {}", result["status"]);
+        if is_queued {
+            push.message_id = Some(result["message_id"].text().to_owned());
+        }
+        // Only the commit decides whether the original has started.
+        if is_queued || push.unique == Some(Unique::Started) {
+            self.work().pending.push(push);
+        }
+    }
+
+    pub(super) fn push_batch(&mut self) {
+        let pushes: Vec<Push> = (0..1 + self.random.below(5)).map(|_| self.push_anywhere()).collect();
+        let items = Value::from_iter(pushes.iter().map(|push| self.item(push)));
+        if self.random.once_in(6) {
+            if self.call(&format!("SELECT queen.push_batch_json('{items}') IS NOT NULL")).is_some() {
+                self.store(&self.arrivals(pushes));
+            }
+            return;
+        }
+        let query = format!(r#"SELECT status, message_id, "offset" FROM queen.push_batch('{items}') ORDER BY index"#);
+        let Some(rows) = self.call_for_rows(&query) else { return };
+        let stored = self.store(&self.arrivals(pushes.clone()));
+        let state = self.state();
+        for ((push, row), stored) in pushes.iter().zip(&rows).zip(stored) {
+            ensure_same!(
+                row["status"],
+                if stored.is_some() { "queued" } else { "duplicate" },
+                "the status of {push:?}"
+            );
+            // A duplicate has the id and the offset of its original.
+            let named = state.queues[push.queue].partitions[push.partition].message(row["offset"].number());
+            let is_right = stored.map_or(push.key.as_ref() == Some(&named.key), |stored| stored.id == named.id);
+            ensure!(is_right && row["message_id"] == named.id, "{push:?} has the result {row}");
+        }
+    }
+
+    pub(super) fn flush(&mut self) {
+        let Some(count) = self.call("SELECT queen.flush()") else { return };
+        let arrivals = self.arrivals_before_commit();
+        let stored = self.store(&arrivals);
+        ensure_same!(count.number(), stored.iter().flatten().count() as i64, "the result of flush");
+    }
+
+    /// Returns the push as an item of `push_batch`.
+    pub(super) fn item(&self, push: &Push) -> Value {
+        let mut item = json!({"queue": push.queue, "partition": push.partition, "payload": {"n": push.number}});
+        if let Some(key) = &push.key {
+            item["transactionId"] = key.as_str().into();
+        }
+        if let Some(deadline) = push.deadline {
+            item["headers"] = self.observer.read(&format!("SELECT {}", headers(deadline)));
+        }
+        item
+    }
+}
+
+/// Returns the arguments of `queen.push`.
+pub fn arguments(push: &Push) -> String {
+    let headers = push.deadline.map(|deadline| format!(", headers => {}", headers(deadline))).unwrap_or_default();
+    let Push { queue, partition, number, .. } = push;
+    format!("'{queue}', '{}', '{partition}', {}{headers}", json!({"n": number}), literal(push.key.as_ref()))
+}
+
+fn headers(deadline: i64) -> String {
+    format!("jsonb_build_object('x-deadline', time_at({deadline}))")
+}

@@ -1,0 +1,136 @@
+//! The steps that a history draws, with their weights.
+
+use super::History;
+use super::dead_letters::Removal;
+use super::transactions::Mode;
+use Needs::{AnyMode, Autocommit, FreshSnapshots, Transaction};
+
+#[derive(Clone, Copy)]
+enum Needs {
+    /// The call behaves the same at every isolation level.
+    AnyMode,
+    /// Autocommit mode or `READ COMMITTED`, because the call or its check reads the transaction's snapshot.
+    FreshSnapshots,
+    Autocommit,
+    Transaction,
+}
+
+/// Name, weight, and the function that makes and judges the calls.
+type Step = (&'static str, usize, Needs, fn(&mut History));
+
+const STEPS: &[Step] = &[
+    ("begin", 35, Autocommit, History::begin),
+    ("commit", 70, Transaction, History::commit),
+    ("rollback", 35, Transaction, History::rollback),
+    ("prepare", 20, Transaction, History::prepare),
+    ("terminate", 5, Transaction, History::terminate),
+    ("savepoint", 60, Transaction, History::savepoint),
+    ("nap", 5, AnyMode, |history| history.sleep_for(450)),
+    ("sleep", 5, AnyMode, |history| history.sleep_for(1150)),
+    ("push", 30, AnyMode, History::push),
+    ("push_unique", 15, AnyMode, History::push_unique),
+    ("push_many", 20, AnyMode, History::push_many),
+    ("push_batch", 25, FreshSnapshots, History::push_batch),
+    ("flush", 6, FreshSnapshots, History::flush),
+    ("schedule", 10, FreshSnapshots, History::schedule),
+    ("cancel_timer", 3, FreshSnapshots, History::cancel_timer),
+    ("fire_timers", 10, Autocommit, History::fire_timers),
+    ("pop", 150, AnyMode, History::pop),
+    ("consume", 15, AnyMode, History::consume),
+    ("pop_matching", 10, AnyMode, History::pop_matching),
+    ("next", 10, Autocommit, History::next),
+    ("wait", 6, Autocommit, History::wait),
+    ("ack", 30, AnyMode, History::ack),
+    ("ack_batch", 35, AnyMode, History::ack_batch),
+    ("nack", 35, AnyMode, History::nack),
+    ("transaction", 6, FreshSnapshots, History::ack_and_push),
+    ("ack_lease", 30, AnyMode, History::ack_lease),
+    ("release", 12, AnyMode, History::release),
+    ("renew", 14, AnyMode, History::renew),
+    ("cancel", 10, FreshSnapshots, History::cancel),
+    ("seek", 8, FreshSnapshots, History::seek),
+    ("pause", 3, FreshSnapshots, History::pause),
+    ("resume", 20, FreshSnapshots, History::resume),
+    ("set_subscription", 3, Autocommit, History::set_subscription),
+    ("drop_group", 3, FreshSnapshots, History::drop_group),
+    ("configure", 14, FreshSnapshots, History::configure),
+    ("parallel_on", 1, FreshSnapshots, |history| history.set_parallel("all")),
+    ("parallel_off", 1, FreshSnapshots, |history| history.set_parallel("none")),
+    ("drop_queue", 1, FreshSnapshots, History::drop_queue),
+    ("maintain", 20, FreshSnapshots, History::maintain),
+    ("run_maintenance", 3, Autocommit, History::run_maintenance),
+    ("set_compatibility", 2, Autocommit, History::set_compatibility),
+    ("finish_restore", 2, Autocommit, History::finish_restore),
+    ("replay_one", 6, FreshSnapshots, History::replay_one),
+    ("replay_plan", 2, Autocommit, History::replay_plan),
+    ("dlq_discard", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::Discard)),
+    ("dlq_delete_row", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::DeleteRow)),
+    ("dlq_delete", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::DeleteMessage)),
+    ("dlq_purge", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::Purge)),
+    // Only for phrases, whose calls must follow each other closely.
+    ("fail_one", 0, AnyMode, History::fail_one),
+    ("reject", 0, AnyMode, History::reject),
+];
+
+/// How many single steps lie between two phrases of a theme, on average.
+const STEPS_BETWEEN_PHRASES: usize = 20;
+
+impl Needs {
+    fn is_met(self, mode: Mode) -> bool {
+        match self {
+            AnyMode => mode != Mode::Prepared,
+            FreshSnapshots => matches!(mode, Mode::Autocommit | Mode::ReadCommitted),
+            Autocommit => mode == Mode::Autocommit,
+            Transaction => matches!(mode, Mode::ReadCommitted | Mode::OldSnapshot),
+        }
+    }
+}
+
+impl History {
+    pub(super) fn make_step(&mut self) {
+        if let Some(word) = self.phrase.next() {
+            return self.make_named_step(word);
+        }
+        if let Some(phrase) = self.random.any(self.theme.phrases).filter(|_| self.random.once_in(STEPS_BETWEEN_PHRASES))
+        {
+            self.phrase = phrase.split_whitespace();
+            return self.end_all_transactions();
+        }
+        self.current = self.random.below(self.sessions.len());
+        let mode = self.session().mode;
+        if mode == Mode::Prepared {
+            if self.random.once_in(2) {
+                self.end_transaction();
+            }
+            return;
+        }
+        let weight = |&(name, weight, needs, _): &Step| {
+            let of_theme = self.theme.weights.iter().find(|(step, _)| *step == name);
+            if needs.is_met(mode) { of_theme.map_or(weight, |(_, weight)| *weight) } else { 0 }
+        };
+        let weights: Vec<usize> = STEPS.iter().map(weight).collect();
+        let (.., step) = STEPS[self.random.weighted(&weights)];
+        step(self);
+    }
+
+    fn make_named_step(&mut self, word: &str) {
+        let (session, name) = word.split_once(':').unwrap_or(("0", word));
+        self.current = session.parse().expect("the number of a session");
+        let (_, _, needs, step) = STEPS.iter().find(|step| step.0 == name).expect("the name of a step");
+        if needs.is_met(self.session().mode) {
+            step(self);
+        }
+    }
+
+    pub(super) fn sleep_for(&mut self, milliseconds: u64) {
+        self.log(&format!("-- sleep for {milliseconds} ms"));
+        std::thread::sleep(std::time::Duration::from_millis(milliseconds));
+    }
+}
+
+#[test]
+fn themes_name_only_steps_that_exist() {
+    for (name, _) in crate::themes::THEMES.iter().flat_map(|theme| theme.weights) {
+        assert!(STEPS.iter().any(|step| step.0 == *name), "{name}");
+    }
+}

@@ -1,0 +1,97 @@
+//! How far a group is with the messages of a partition, ordered or parallel.
+
+use super::failures::Failures;
+use super::{Message, Partition};
+use crate::time::Moment;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Lease {
+    pub id: Rc<str>,
+    pub end: Moment,
+    /// Whether it covers the whole partition.
+    pub is_ordered: bool,
+}
+
+/// The state of one message.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Progress {
+    pub is_settled: bool,
+    /// Stays here after it has expired.
+    pub lease: Option<Lease>,
+    pub attempts: i64,
+    pub deferrals: i64,
+    /// Only in a parallel partition.
+    pub failures: Failures,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Position {
+    /// All messages up to this offset are settled.
+    pub floor: i64,
+    /// The later messages that the group has touched.
+    pub messages: BTreeMap<i64, Progress>,
+    /// An ordered partition counts failures for whichever message is next.
+    pub failures: Failures,
+    /// Whether the group has received or cancelled a message in parallel.
+    pub is_parallel: bool,
+    /// Whether the group has received a message or was moved here.
+    pub has_cursor: bool,
+}
+
+impl Progress {
+    pub fn settled() -> Self {
+        Self { is_settled: true, ..Self::default() }
+    }
+}
+
+impl Position {
+    pub fn after(floor: i64) -> Self {
+        Self { floor, ..Self::default() }
+    }
+
+    pub fn progress(&self, offset: i64) -> Progress {
+        let untouched = || Progress { is_settled: offset <= self.floor, ..Progress::default() };
+        self.messages.get(&offset).cloned().unwrap_or_else(untouched)
+    }
+
+    pub fn is_settled(&self, offset: i64) -> bool {
+        self.progress(offset).is_settled
+    }
+
+    /// Returns the stored messages that are not settled, oldest first.
+    pub fn unsettled(&self, partition: &Partition) -> Vec<Rc<Message>> {
+        partition.stored().iter().filter(|message| !self.is_settled(message.offset)).cloned().collect()
+    }
+
+    /// Returns each leased offset with its lease, even if that has expired.
+    pub fn leases(&self) -> impl Iterator<Item = (i64, &Lease)> {
+        self.messages.iter().filter_map(|(&offset, progress)| Some((offset, progress.lease.as_ref()?)))
+    }
+
+    /// Returns the last offset of the lease on an ordered partition, and the lease.
+    pub fn ordered_lease(&self) -> Option<(i64, &Lease)> {
+        self.leases().filter(|(_, lease)| lease.is_ordered).last()
+    }
+
+    pub fn settle_up_to(&mut self, offset: i64) {
+        self.floor = self.floor.max(offset);
+        self.messages.retain(|&later, _| later > offset);
+    }
+
+    pub fn end_ordered_lease(&mut self) {
+        self.messages.values_mut().for_each(|progress| progress.lease = None);
+    }
+
+    /// Continues in parallel. The failures and the pause of the partition become those of the message that has failed.
+    pub fn turn_parallel(&mut self) {
+        if !std::mem::replace(&mut self.is_parallel, true) {
+            self.end_ordered_lease();
+            let failures = std::mem::take(&mut self.failures);
+            if let Some(next) = self.messages.get_mut(&(self.floor + 1)) {
+                next.failures = failures;
+            }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Runs histories side by side, each in its own thread and database, and reports those that fail.
+
+use crate::coverage::Coverage;
+use crate::history::History;
+use crate::verdict::{Stop, catch};
+use queen_tests::Cluster;
+use std::sync::Mutex;
+
+/// Histories sleep for much of their time, so more of them run than the machine has cores.
+const SIDE_BY_SIDE: usize = 8;
+
+pub fn start_cluster() -> Cluster {
+    Cluster::start_with(&[
+        // Housekeeping happens only in the steps that expect it.
+        queen_tests::NO_BACKGROUND_WORKER,
+        ("queen.encryption_keys", "one:0101010101010101010101010101010101010101010101010101010101010101"),
+        // A first pop starts a worker, and behaves differently if none is free.
+        ("max_worker_processes", "32"),
+        ("max_prepared_transactions", "64"),
+        ("max_parallel_workers_per_gather", "0"),
+        ("jit", "off"),
+        ("log_min_error_statement", "panic"),
+    ])
+}
+
+#[derive(Default)]
+pub struct Report {
+    pub coverage: Coverage,
+    histories: usize,
+    undecided: usize,
+    failures: Vec<String>,
+}
+
+impl Report {
+    /// Runs `steps` on a new history, and records how it ends.
+    pub fn of(cluster: &Cluster, seed: u64, steps: impl FnOnce(&mut History)) -> Self {
+        let mut history = History::new(cluster, seed);
+        let ending = catch(|| steps(&mut history));
+        let mut violations = Vec::from_iter(history.wrong_view.take());
+        if let Err(Stop::Violation(text)) = &ending {
+            violations.push(format!("step {}: {text}", history.step));
+        }
+        let failures: Vec<String> =
+            violations.iter().map(|text| format!("seed {seed} ({}), {text}", history.theme.name)).collect();
+        if !failures.is_empty() {
+            println!("--- steps of seed {seed}\n{}\n--- {}\n", history.trace.join("\n"), failures.join("\n--- "));
+        }
+        let undecided = usize::from(matches!(ending, Err(Stop::Undecided)));
+        Self { coverage: std::mem::take(&mut history.coverage), histories: 1, undecided, failures }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.coverage.add(other.coverage);
+        self.histories += other.histories;
+        self.undecided += other.undecided;
+        self.failures.extend(other.failures);
+    }
+
+    pub fn assert_no_violation(&self) {
+        let Self { histories, undecided, failures, coverage } = self;
+        let calls: usize = coverage.functions.values().sum();
+        println!("{histories} histories with {calls} calls; {undecided} ended early: {:?}", coverage.functions);
+        assert!(failures.is_empty(), "QUEEN_MODEL_SEED=<seed> repeats a history:\n{}", failures.join("\n"));
+    }
+}
+
+/// Calls `run` for each seed.
+pub fn side_by_side(seeds: impl Iterator<Item = u64> + Send, run: impl Fn(u64) -> Report + Sync) -> Report {
+    let (seeds, total) = (Mutex::new(seeds), Mutex::new(Report::default()));
+    let next_seed = || seeds.lock().expect("the seeds").next();
+    std::thread::scope(|scope| {
+        for _ in 0..SIDE_BY_SIDE {
+            scope.spawn(|| {
+                while let Some(seed) = next_seed() {
+                    let report = run(seed);
+                    total.lock().expect("the report").add(report);
+                }
+            });
+        }
+    });
+    total.into_inner().expect("the report")
+}

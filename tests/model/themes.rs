@@ -1,0 +1,135 @@
+//! Themes make some options and steps more likely, so that calls that need each other meet within a short history.
+//! Every theme can still draw every option and every step.
+
+use crate::options::Values;
+use crate::reference::{Name, QUEUE_MODE};
+
+/// Starts with the messages that are stored after its first pop.
+pub const LATE: Name = "late";
+/// Asks for conflation.
+pub const NEWEST: Name = "newest";
+/// Names a partition in every pop.
+pub const BY_NAME: Name = "by_name";
+
+pub struct Theme {
+    pub name: &'static str,
+    pub queues: &'static [Name],
+    pub partitions: &'static [Name],
+    pub groups: &'static [Name],
+    /// Replaces the values of these options.
+    pub options: &'static [Values],
+    /// Each other option leaves its first value once in this many draws.
+    pub calm: usize,
+    /// Replaces the weights of these steps.
+    pub weights: &'static [(&'static str, usize)],
+    /// Steps that sometimes come in a row, with random arguments. `1:seek` is a step of session 1 instead of 0.
+    pub phrases: &'static [&'static str],
+}
+
+const NONE: &str = r#""none""#;
+const ALL: &str = r#""all""#;
+
+const WIDE: Theme = Theme {
+    name: "everything",
+    queues: &["a", "b"],
+    partitions: &["Default", "Default", "one", "two"],
+    groups: &["g", "g", QUEUE_MODE, LATE, NEWEST, BY_NAME],
+    options: &[],
+    calm: 3,
+    weights: &[],
+    phrases: &[],
+};
+
+const NARROW: Theme = Theme { queues: &["a"], partitions: &["Default"], groups: &["g"], calm: 12, ..WIDE };
+
+/// A seed has the theme at its remainder. Adding a theme thus changes all histories.
+pub const THEMES: [Theme; 12] = [
+    WIDE,
+    Theme { name: "ordered", queues: &["a"], options: &[("parallel", &[NONE])], calm: 5, ..WIDE },
+    Theme {
+        name: "parallel, with limits",
+        partitions: &["Default", "one"],
+        options: &[("parallel", &[ALL]), ("concurrency", &["0", "2", "4"]), ("partitionConcurrency", &["0", "0", "2"])],
+        calm: 5,
+        weights: &[("begin", 60)],
+        ..NARROW
+    },
+    Theme {
+        name: "idle groups",
+        partitions: &["Default", "Default", "one"],
+        groups: &["g", "g", "g", "g", "g", BY_NAME],
+        options: &[("groupIdleSeconds", &["1"]), ("leaseTime", &["1"])],
+        weights: &[("maintain", 60), ("consume", 120), ("pop", 30), ("begin", 10), ("seek", 1)],
+        phrases: &["push_many push_many consume nap consume nap consume nap consume nap consume nap consume maintain"],
+        ..NARROW
+    },
+    Theme {
+        name: "deadlines",
+        options: &[("deadlines", &["true"]), ("parallel", &[ALL, ALL, NONE]), ("maxDeliveries", &["0", "0", "2"])],
+        weights: &[("push_batch", 60), ("ack_batch", 90), ("begin", 15)],
+        phrases: &["push_batch pop ack_batch sleep pop", "push_batch fail_one sleep pop", "fail_one sleep nap pop"],
+        ..NARROW
+    },
+    Theme {
+        name: "retention",
+        groups: &["g", "g", "g", "g", "g", BY_NAME],
+        options: &[("completedRetentionSeconds", &["1"]), ("retentionSeconds", &["0", "0", "0", "1"])],
+        weights: &[("maintain", 60), ("seek", 30), ("begin", 50), ("run_maintenance", 10)],
+        phrases: &[
+            "push_many consume sleep 1:begin 1:seek maintain 1:rollback",
+            "push pop 1:begin 1:ack_lease sleep maintain",
+        ],
+        ..NARROW
+    },
+    Theme {
+        name: "repeated transaction ids",
+        options: &[("dedupWindowSeconds", &["0", "1", "3600"]), ("parallel", &[ALL, ALL, NONE])],
+        weights: &[("push_unique", 100), ("nack", 60), ("flush", 15)],
+        phrases: &["push_unique push_unique push_unique fail_one push_unique push_unique push_unique pop"],
+        ..NARROW
+    },
+    Theme {
+        name: "turning parallel on",
+        partitions: &["one"],
+        options: &[("parallel", &[NONE]), ("retryLimit", &["5"]), ("retryBackoff", &[NONE, r#""fixed""#])],
+        weights: &[("parallel_on", 20), ("nack", 90), ("begin", 70), ("rollback", 90), ("configure", 2)],
+        phrases: &[
+            "drop_group parallel_off push_many pop nack parallel_on 1:begin 1:consume consume 1:rollback pop pop",
+        ],
+        ..NARROW
+    },
+    Theme {
+        name: "turning parallel off",
+        partitions: &["one", "two"],
+        options: &[("parallel", &[ALL])],
+        weights: &[("parallel_on", 30), ("parallel_off", 40), ("drop_group", 30), ("begin", 70), ("configure", 2)],
+        phrases: &["parallel_on push_many drop_group 1:begin 1:parallel_off pop 1:commit pop pop"],
+        ..NARROW
+    },
+    Theme {
+        name: "timers",
+        partitions: &["Default", "one"],
+        calm: 5,
+        weights: &[("schedule", 90), ("fire_timers", 60), ("cancel_timer", 20), ("cancel", 20), ("nap", 15)],
+        phrases: &["schedule 1:begin 1:push_batch nap fire_timers 1:commit schedule nap fire_timers"],
+        ..NARROW
+    },
+    Theme {
+        name: "dead letters",
+        queues: &["a", "b"],
+        partitions: &["Default", "one"],
+        groups: &["g", "g", QUEUE_MODE],
+        options: &[("retryLimit", &["0", "0", "1"]), ("requireApproval", &["false", "false", "true"])],
+        calm: 4,
+        weights: &[("nack", 120), ("replay_one", 30), ("replay_plan", 25), ("dlq_discard", 15), ("seek", 15)],
+        phrases: &[
+            "reject dlq_discard reject dlq_delete_row reject dlq_delete reject dlq_purge reject replay_one reject replay_one \
+             reject reject replay_plan reject reject replay_plan",
+        ],
+    },
+    Theme { name: "one queue", queues: &["a"], partitions: &["Default", "one"], calm: 4, ..WIDE },
+];
+
+pub fn of_seed(seed: u64) -> &'static Theme {
+    &THEMES[(seed % THEMES.len() as u64) as usize]
+}
