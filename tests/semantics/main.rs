@@ -22,6 +22,7 @@ mod damage;
 mod dead_letter_moves;
 mod dead_letters;
 mod dedup;
+mod deleted_retries;
 mod delivery_hints;
 mod discovery;
 mod dlq_classify;

@@ -41,8 +41,8 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
     // Choose randomly whether new messages or redeliveries come first, so that neither kind starves the other.
     let is_new_first = now & 1 == 0;
     let mut delivered = if is_new_first { pop.deliver_new() } else { Ok(()) };
-    if delivered.is_ok() {
-        pop.deliver_due();
+    while delivered.is_ok() && pop.deliver_due() {
+        pgrx::check_for_interrupts!();
     }
     if !is_new_first {
         delivered = pop.deliver_new();
@@ -118,8 +118,9 @@ impl Pop<'_, '_> {
     }
 
     /// Delivers messages whose lease or pause has ended. Runs even if the pop has enough, because the partition's
-    /// delivery hint must stay while one is due.
-    fn deliver_due(&mut self) {
+    /// delivery hint must stay while one is due. Returns whether to read on, because rows that it read held only deleted or
+    /// undeliverable messages.
+    fn deliver_due(&mut self) -> bool {
         let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
         let wanted = self.request.budget.messages;
         let find = |now| delivery::due(tables, gid, pid, now, usize::try_from(wanted).unwrap_or(0));
@@ -128,7 +129,7 @@ impl Pop<'_, '_> {
             self.now = clock::now();
             due = find(self.now);
         }
-        self.has_more |= due.more;
+        let mut has_read_in_vain = false;
         for delivery in due.deliveries {
             // After a lease has expired, its messages come one at a time, because one may have crashed the consumer.
             let has_expired = delivery.lease.is_some();
@@ -138,7 +139,9 @@ impl Pop<'_, '_> {
                 continue;
             }
             delivery::delete(tables, &delivery);
+            let batches = self.batches.len();
             let rest = self.deliver_again(&delivery, if has_expired { delivery.first } else { delivery.last });
+            has_read_in_vain |= rest.first > rest.last && self.batches.len() == batches;
             if rest.first <= rest.last {
                 self.has_more |= rest.due_at <= self.now;
                 delivery_hints::store_rest(self.consumer, &rest, delivery.due_at);
@@ -147,6 +150,9 @@ impl Pop<'_, '_> {
                 self.is_alone = true;
             }
         }
+        let reads_on = due.more && has_read_in_vain && !self.is_complete();
+        self.has_more |= due.more && !reads_on;
+        reads_on
     }
 
     /// Delivers the messages of `delivery` up to the offset `upto`, and returns the rest, which may be empty.
