@@ -180,6 +180,18 @@ async fn a_failure_needs_the_lease_id_in_its_ack_or_in_required_leases() {
 }
 
 #[queen_tests::on_both_engines]
+async fn a_failure_finds_its_lease_among_several_required_ones() {
+    let db = Db::new().await;
+    let batch = lease_one(&db).await;
+    db.push("other", "x").await;
+    let other = db.pop("'other'").await;
+    let failure = json!({"type": "ack", "transactionId": "a", "partitionId": batch.partition_id, "consumerGroup": "g", "status": "failed"});
+    let response = transaction(&db, json!({"operations": [failure], "requiredLeases": [other.lease, batch.lease]})).await;
+    assert_eq!(response["success"], true, "{response}");
+    assert_eq!(db.cursor("in", "g").await, "-1|1|f");
+}
+
+#[queen_tests::on_both_engines]
 async fn an_expired_required_lease_is_refused() {
     let db = Db::new().await;
     let old = lease_one(&db).await;

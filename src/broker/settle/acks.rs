@@ -10,7 +10,7 @@ use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription;
-use queen_core::ack::AckResult;
+use queen_core::ack::{AckResult, Status};
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -65,11 +65,12 @@ pub fn is_in_lease(consumer: &Consumer<'_>, lease: u128, transaction_id: &str) -
     }
 }
 
-/// Returns the live lease under which a message with this transaction id can be acknowledged.
-pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str) -> Result<Option<u128>> {
+/// Returns the live lease that an acknowledgment without a lease id refers to, if that makes a difference.
+pub fn current_lease(consumer: &Consumer<'_>, transaction_id: &str, status: Status) -> Result<Option<u128>> {
     match consumer.position() {
         Position::Unread => Ok(None),
         Position::Ordered(cursor) => Ok(cursor.live_lease(clock::now()).map(|lease| lease.id)),
+        Position::Parallel(_) if status == Status::Completed => Ok(None),
         Position::Parallel(_) => parallel::lease_of(consumer, None, transaction_id),
     }
 }
