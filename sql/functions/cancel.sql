@@ -22,7 +22,8 @@
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
 --         or consumer_group is NULL, and only named groups read the queue).
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
--- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging the message.
+-- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
+--        cancelling it or one beside it.
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -37,6 +37,21 @@ fn a_database_of_the_first_release_is_recognised_although_it_says_0_1_0() {
 }
 
 #[test]
+fn the_update_deletes_an_ordered_cursor_that_came_back_beside_a_parallel_one() {
+    let (cluster, database) = (shared_cluster(), restored("0.1.0"));
+    let count = "SELECT count(*) FROM queen.cursor";
+    let ordered = cluster.psql(&database, count);
+    cluster.psql(
+        &database,
+        "INSERT INTO queen.cursor (gid, pid, seq, committed, retries) SELECT DISTINCT gid, pid, 1, -1, 0 FROM queen.parallel_cursor",
+    );
+    assert_ne!(cluster.psql(&database, count), ordered);
+    cluster.psql(&database, UPDATE);
+    assert_eq!(cluster.psql(&database, count), ordered);
+    check("check", &database, &["--expect", frozen("0.1.0", "expect.json").to_str().expect("a path")]);
+}
+
+#[test]
 fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
     let cluster = shared_cluster();
     let state =
