@@ -561,7 +561,9 @@ COMMENT ON COLUMN queen.frame.is_encrypted IS 'Whether the payload is stored enc
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< group_activity     when it was last active, for groupIdleSeconds
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
+--   first_wait                                 since when consumers wait for a group that does not exist yet
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
@@ -595,6 +597,8 @@ CREATE TABLE queen.partition (
     CONSTRAINT partition_partition_id_key UNIQUE (partition_id)
 ) USING heap;
 CREATE INDEX partition_qid_pid_idx ON queen.partition (qid, pid);
+-- A message id contains this hash of its partition's name.
+CREATE INDEX partition_tag_idx ON queen.partition (qid, (pg_catalog.hashtext(name)::bigint & 65535));
 
 -- Stored messages. A row contains the messages with the offsets base to base + frames - 1. Rows with a higher base have
 -- a later created_at.
@@ -640,6 +644,27 @@ CREATE TABLE queen.subscription (
     resumed_at   timestamptz,              -- end of the last pause; earlier failures do not count towards the next one
     CONSTRAINT subscription_qid_name_key UNIQUE (qid, name)
 ) USING heap;
+
+-- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
+-- A dump does not contain these rows, so the idle time starts anew after a restore.
+CREATE TABLE queen.group_activity (
+    gid bigint NOT NULL,
+    at  timestamptz NOT NULL
+) USING heap;
+CREATE INDEX group_activity_gid_at_idx ON queen.group_activity (gid, at);
+ALTER TABLE queen.group_activity SET (vacuum_truncate = off);
+ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
+
+-- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
+CREATE TABLE queen.first_wait (
+    tenant         uuid NOT NULL,
+    queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
+    consumer_group text COLLATE "C" NOT NULL,
+    at             timestamptz NOT NULL
+) USING heap;
+CREATE INDEX first_wait_group_idx ON queen.first_wait (tenant, queue, consumer_group);
+ALTER TABLE queen.first_wait SET (vacuum_truncate = off);
+ALTER TABLE queen.first_wait REPLICA IDENTITY FULL;
 
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
@@ -687,13 +712,15 @@ CREATE TABLE queen.delivery (
     deferrals     integer NOT NULL,        -- how often a consumer gave them back without a failure
     failing_since timestamptz
 ) USING heap;
-CREATE INDEX delivery_gid_pid_due_at_idx ON queen.delivery (gid, pid, due_at);
-CREATE INDEX delivery_lease_id_idx ON queen.delivery (lease_id) WHERE lease_id IS NOT NULL;
+-- In a partition, the leases come before the messages that wait for a retry.
+CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
+-- Finds a lease by its id, and a message without a lease by its offset.
+CREATE INDEX delivery_lease_idx ON queen.delivery (lease_id, gid, pid, first_offset);
 
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
 -- messages only through hints. An extra hint costs one lookup. A negative pid stands for all partitions above -pid - 1,
--- which have not been checked yet.
+-- which have not been checked yet. A hint at infinity marks a partition that is at partitionConcurrency.
 CREATE TABLE queen.ready (
     gid    bigint NOT NULL,
     due_at timestamptz NOT NULL,
@@ -930,8 +957,8 @@ CREATE TABLE queen.timer (
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
     timer_key      text COLLATE "C" NOT NULL,          -- the message id if the producer has chosen no key
     partition      text COLLATE "C" NOT NULL,
-    deliver_at     timestamptz NOT NULL,
-    due_at         timestamptz NOT NULL,   -- when queen next tries to store the message: deliver_at, or later after a failure
+    deliver_at     timestamptz NOT NULL,   -- as the producer gave it, even if past: it decides the order
+    due_at         timestamptz NOT NULL,   -- when queen next tries to store the message; never before the push
     message_id     uuid NOT NULL,
     transaction_id text,                   -- NULL means the message id
     payload        text NOT NULL,          -- JSON, encrypted if is_encrypted
@@ -946,6 +973,16 @@ CREATE TABLE queen.timer (
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
 CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
+CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
+-- The next three keys are single expressions, so that the planner cannot prefer an index that matches only the tenant.
+CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at);
+-- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.
+CREATE INDEX timer_late_idx ON queen.timer ((tenant::text || queue || pg_catalog.chr(10) || partition), deliver_at, updated_at)
+    WHERE due_at > deliver_at;
+-- Finds the timer that a push repeats.
+CREATE INDEX timer_transaction_id_idx
+    ON queen.timer (pg_catalog.hashtextextended(tenant::text || queue || partition || transaction_id, 0), deliver_at)
+    WHERE transaction_id IS NOT NULL;
 
 -- The progress of automatic maintenance. The table has one row, which a dump does not contain.
 CREATE TABLE queen.maintenance_progress (
@@ -955,7 +992,11 @@ CREATE TABLE queen.maintenance_progress (
     ended_at   timestamptz,                -- end of the last round
     spent      bigint NOT NULL DEFAULT 0,  -- duration of the current round so far, in microseconds
     last_spent bigint NOT NULL DEFAULT 0,  -- duration of the last round, in microseconds
-    tidied_at  timestamptz                 -- when unneeded rows were last deleted
+    tidied_at  timestamptz,                -- when unneeded rows were last deleted
+    checked_qid bigint NOT NULL DEFAULT 0, -- the search for lost delivery hints continues in this queue and group,
+    checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
+    checked_pid bigint NOT NULL DEFAULT 0,
+    lost_hints bigint NOT NULL DEFAULT 0   -- how many it has replaced
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -1099,7 +1140,7 @@ BEGIN
   FOREACH t IN ARRAY ARRAY['queue', 'partition', 'segment', 'trimmed', 'transaction_id', 'subscription', 'cursor',
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
-                           'version_history', 'compatible_release', 'dlq_event_seq_seq',
+                           'version_history', 'compatible_release', 'first_wait', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
@@ -1137,8 +1178,8 @@ END $$;
 --         but the call raises no SQL error.
 -- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
 --         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in the partition, until the transaction ends.
 CREATE FUNCTION queen.ack(
     partition_id uuid,
@@ -1178,8 +1219,8 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 --         raises no SQL error.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
 --         (damaged segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAULT NULL)
     RETURNS SETOF queen.ack_result
@@ -1225,7 +1266,7 @@ REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
 -- Result: The number of completed messages. The result is 0 if the lease has ended or expired.
--- Tables: queen.cursor, queen.ready (written).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.ack_lease(lease_id uuid)
     RETURNS bigint
@@ -1357,6 +1398,8 @@ REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
 --
 -- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
 --
+-- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
+--
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned.
@@ -1365,9 +1408,11 @@ REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
 --         'running'    A consumer is processing the message.
 --         'done'       The group has completed the message, or it is a dead letter.
 --         'unknown'    The queue has no such message, for example because retention has deleted it.
--- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it).
+-- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
+--         or consumer_group is NULL, and only named groups read the queue).
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
--- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging the message.
+-- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
+--        cancelling it or one beside it.
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -2464,8 +2509,8 @@ REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 -- Arguments:
 --   ids  Ids of dead letters.
 -- Result: The id of each of these dead letters that has later messages, and their number.
--- Tables: queen.dead_letter_record, queen.partition, queen.subscription, queen.cursor, queen.parallel_cursor (read). Reads
---         all dead letters of the partitions, once.
+-- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
+--         partitions, once.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
     RETURNS TABLE (id uuid, later bigint)
@@ -2479,11 +2524,9 @@ CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
         SELECT d.partition_id, d.consumer_group, c.committed
           FROM (SELECT DISTINCT r.partition_id, r.consumer_group
                   FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
-          JOIN queen.partition p ON p.partition_id = d.partition_id
-          JOIN queen.subscription g ON g.qid = p.qid AND g.name = d.consumer_group
-         CROSS JOIN LATERAL (SELECT w.committed FROM queen.cursor w
-                              WHERE w.gid = g.gid AND w.pid = p.pid ORDER BY w.seq DESC LIMIT 1) c
-         WHERE NOT EXISTS (SELECT FROM queen.parallel_cursor w WHERE w.gid = g.gid AND w.pid = p.pid)),
+         CROSS JOIN LATERAL (SELECT w.passed AS committed FROM queen.stored_position w
+                              WHERE w.partition_id = d.partition_id AND w.consumer_group = d.consumer_group
+                                AND NOT w.is_parallel OFFSET 0) c),
     dead AS (
         -- Do not join with the ids, because the planner could compare each dead letter with each id.
         SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,
@@ -2783,10 +2826,16 @@ BEGIN
            AND (with_state IS NULL OR i.state = with_state)
          ORDER BY i.n
          LIMIT max_rows),
+    destination AS MATERIALIZED (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there),
+    place AS MATERIALIZED (
+        SELECT s.* FROM destination d
+         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
+         CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w
+                              WHERE w.partition_id = d.to_partition_id AND w.consumer_group = d.consumer_group OFFSET 0) s),
     -- The dead letters of all destination partitions. Read each partition only once, because it can have many.
     again AS MATERIALIZED (
         SELECT r.id, r.partition_id, r.consumer_group, r.at_offset
-          FROM (SELECT DISTINCT to_partition_id, consumer_group FROM item WHERE is_there) d
+          FROM destination d
           JOIN queen.dead_letter_record r ON r.partition_id = d.to_partition_id AND r.consumer_group = d.consumer_group)
     SELECT i.n, i.dlq_id, r.queue::text, r.partition::text, i.consumer_group::text,
            coalesce(r.transaction_id, (
@@ -2797,9 +2846,10 @@ BEGIN
                 WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
                 WHEN g.gid IS NULL THEN 'unknown'
                 WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
-                WHEN coalesce(p.upto, c.committed) >= i.at_offset THEN 'processed'
+                WHEN c.unconfirmed @> i.at_offset THEN 'waiting'
+                WHEN c.passed >= i.at_offset THEN 'processed'
                 WHEN EXISTS (SELECT FROM queen.trimmed m WHERE m.pid = t.pid AND m.upto >= i.at_offset) THEN 'unknown'
-                WHEN p.upto IS NULL AND c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
+                WHEN c.expires_at > now AND c.batch_end >= i.at_offset THEN 'in_progress'
                 ELSE 'waiting' END,
            a.id
       FROM item i
@@ -2809,14 +2859,11 @@ BEGIN
       LEFT JOIN queen.subscription g ON g.qid = t.qid AND g.name = i.consumer_group
       LEFT JOIN again a ON i.is_there AND a.partition_id = i.to_partition_id AND a.consumer_group = i.consumer_group
                        AND a.at_offset = i.at_offset
-      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
-      LEFT JOIN LATERAL (SELECT w.upto FROM queen.parallel_cursor w
-                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) p ON true
+      LEFT JOIN place c ON c.partition_id = i.to_partition_id AND c.gid = g.gid
       LEFT JOIN LATERAL (SELECT w.lease_id IS NOT NULL AND w.due_at > now AS is_leased FROM queen.delivery w
-                          WHERE w.gid = g.gid AND w.pid = t.pid AND i.at_offset BETWEEN w.first_offset AND w.last_offset
-                          LIMIT 1) d ON p.upto IS NOT NULL
-      LEFT JOIN LATERAL (SELECT w.committed, w.batch_end, w.expires_at FROM queen.cursor w
-                          WHERE w.gid = g.gid AND w.pid = t.pid ORDER BY w.seq DESC LIMIT 1) c ON true
+                          WHERE c.is_parallel AND w.gid = g.gid AND w.pid = t.pid
+                            AND i.at_offset BETWEEN w.first_offset AND w.last_offset
+                          LIMIT 1) d ON true
      ORDER BY i.n;
 END
 $$;
@@ -3276,7 +3323,7 @@ REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 --         because the next pop creates it.
 -- Errors: 22023 (watches is NULL or not such an array).
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
---         (read).
+--         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
 CREATE FUNCTION queen.due_json(watches text)
     RETURNS text
@@ -3661,7 +3708,7 @@ BEGIN
                                             partition, queue, ready, replay_item, replay_plan, segment, subscription,
                                             transaction_id, trimmed}'::text[]),
                        ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
-                       ('{0,2,0}', '{compatible_release, version_history}')) r(release, names)
+                       ('{0,2,0}', '{compatible_release, first_wait, version_history}')) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -3705,7 +3752,8 @@ REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
 -- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
 -- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
 -- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
--- the call, even if its transaction stays open.
+-- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
+-- all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
@@ -3783,28 +3831,23 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
     SELECT g.consumer_group, s.state, g.settled + 1,
            CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, c.not_before) END
+           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END
       FROM place t
      CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
-      LEFT JOIN LATERAL (SELECT c.committed, c.not_before FROM queen.cursor c
-                          WHERE c.gid = g.gid AND c.pid = g.pid ORDER BY c.seq DESC LIMIT 1) c ON true
-      -- Only groups that read the partition in parallel have rows in parallel_cursor and delivery.
       LEFT JOIN LATERAL (
-           SELECT p.upto, d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased
-             FROM (SELECT p.upto FROM queen.parallel_cursor p
-                    WHERE p.gid = g.gid AND p.pid = g.pid ORDER BY p.seq DESC LIMIT 1) p
-             LEFT JOIN queen.delivery d ON d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
+           SELECT d.due_at, d.lease_id IS NOT NULL AND d.due_at > g.now AS is_leased FROM queen.delivery d
+            WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
             LIMIT 1) w ON true
      CROSS JOIN LATERAL (
            SELECT CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
                        WHEN w.is_leased THEN 'in_progress'
                        WHEN w.due_at > g.now THEN 'resting'
-                       WHEN w.due_at IS NOT NULL THEN 'waiting'
+                       WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
                        -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
-                       WHEN $2 <= coalesce(w.upto, c.committed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
+                       WHEN $2 <= coalesce(g.passed, nullif(g.settled, g.log_start - 1)) THEN 'processed'
                        WHEN $2 < g.log_start THEN 'removed'
                        WHEN $2 <= g.held THEN 'in_progress'
-                       WHEN c.not_before > g.now THEN 'resting'
+                       WHEN g.not_before > g.now THEN 'resting'
                        ELSE 'waiting' END AS state) s
 $$;
 
@@ -4059,8 +4102,9 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 -- queen.nack: reports that a consumer could not process a message.
 --
 -- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
--- the consumer group. The lease on the partition ends, and all its messages that are not completed are delivered again.
--- So before the call, complete the messages that were processed before the failed one.
+-- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
+-- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
+-- So process a batch in order, and complete the earlier messages before the call.
 --
 -- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
 --
@@ -4077,8 +4121,8 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 -- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
 --         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
 --         segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id (read); queen.cursor, queen.ready,
---         queen.dead_letter_record (written).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.nack(
     lease_id uuid,
@@ -4193,6 +4237,8 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -4376,10 +4422,12 @@ REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 
 -- queen.pop: delivers messages of a queue to a consumer group, under a lease.
 --
--- Messages of a partition are delivered in order, starting with the first message that the group has not completed.
--- While the lease lasts, no other consumer of the group receives messages of that partition. Acknowledge the messages
--- with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not acknowledged before the lease
--- expires, they are delivered again. All messages of one call share one lease_id.
+-- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
+-- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
+-- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
+--
+-- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
+-- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
 --
 -- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
 -- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
@@ -4412,12 +4460,13 @@ REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 --                      can never change between conflating and not conflating. Conflation is not allowed for
 --                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
 --                      subscribed.
--- Result: The messages, partition by partition, in order. No rows if no message can be delivered now.
+-- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
 --         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
 --         partition skips the damaged partition for a minute, with a WARNING).
--- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
 --        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
 --        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
@@ -4650,14 +4699,16 @@ REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
 --
 -- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
 -- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
--- duplicates. Until then, queen.cancel_timer can cancel it.
+-- duplicates. Until then, queen.cancel_timer can cancel it. Without timer_key, a repeated push returns the id of the
+-- first message, with the status 'duplicate', or 'rescheduled' if it asks for an earlier time.
 --
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
 --                   order of keys; use queen.push_batch to keep the payload byte for byte.
---   partition       Messages of one partition are delivered in order. The number of consumers of a group that can work
---                   at the same time is at most the number of partitions.
+--   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
+--                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
+--                   option parallel.
 --   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
 --   trace_id        An id that consumers get unchanged.
 --   headers         A JSON object that consumers get unchanged.
@@ -5173,7 +5224,7 @@ END $$;
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
 -- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
--- Tables: queen.cursor, queen.ready (written).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint
@@ -5198,7 +5249,7 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 -- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
 --         time. NULL if the lease has ended or expired.
 -- Errors: 22023 (seconds is out of range).
--- Tables: queen.cursor, queen.ready (written).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     RETURNS timestamptz
@@ -5463,7 +5514,8 @@ REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
 --         without the right to set queen.tenant).
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
--- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed.
+-- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
+--        waits 50 ms for a lock is undone, and tried again later.
 CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_replays';
@@ -5563,7 +5615,8 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
 --         to_timestamp).
--- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.ready (written).
+-- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
+--         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 --        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
 CREATE FUNCTION queen.seek(
@@ -5644,7 +5697,8 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 -- Result: The number of queues to which the group is subscribed.
 -- Errors: QN001 (invalid name); 22023 (start_at is NULL).
 -- Tables: queen.queue (read); queen.subscription, queen.ready (written).
--- Locks: The group in each queue to which it is subscribed, until the transaction ends.
+-- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
+--        parallel partitions.
 CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -5674,17 +5728,21 @@ REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
 --           paused        a paused consumer group; also by
 --           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
 --           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
+--           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
+--                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
+--                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
 --           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
 --                         message
 --           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
 --           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
 --           added_column  a column that an administrator has added to a table of queen; text has the remedy
 --         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
 --         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
 --         not processed. group is null for a queue with messages that no group reads.
 --         more: the number of groups that are not in the list.
 -- Errors: None.
--- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event (read).
+-- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
     RETURNS json
@@ -5704,7 +5762,7 @@ BEGIN
           FROM queen.depths() d),
     place AS MATERIALIZED (
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
-               s.paused_at, s.pause_reason,
+               s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
                row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
           FROM depth d
           LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
@@ -5715,8 +5773,34 @@ BEGIN
         SELECT * FROM queen.replay_plan p
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
+    -- Messages with the number of their deliveries that have ended without an answer.
+    unanswered AS MATERIALIZED (
+        SELECT g.queue, g.consumer_group, g.rank, m.*
+          FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
+                                ORDER BY w.rank LIMIT 50) w
+                 WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
+         CROSS JOIN LATERAL (
+               (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
+                       d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
+                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
+                UNION ALL
+               -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
+               SELECT c.pid, c.passed + 1, 1,
+                      (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
+                          - c.retries - coalesce(c.expires_at > now, false)::int
+                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
+                        UNION
+                       (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
+                CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
+                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
+         WHERE m.deliveries >= 5),
     item(urgency, since, item) AS (
         SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
+         UNION ALL
+        SELECT 10, NULL::timestamptz, json_build_object(
+                   'kind', 'lost_hints', 'count', m.lost_hints,
+                   'text', 'Housekeeping has replaced lost delivery hints, which had delayed messages. The log of PostgreSQL names the queues.')
+          FROM queen.maintenance m WHERE m.lost_hints > 0
          UNION ALL
         SELECT 1, f.first_failed_at, json_build_object(
                    'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
@@ -5746,14 +5830,24 @@ BEGIN
                    'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
           FROM plan p WHERE p.state = 'canary_done'
          UNION ALL
-        (SELECT CASE WHEN g.consumer_group IS NULL THEN 6 ELSE 5 END, g.oldest_unsettled_at, json_build_object(
+        (SELECT DISTINCT ON (u.rank) 5, NULL::timestamptz, json_build_object(
+                    'kind', 'redelivered', 'queue', u.queue, 'group', u.consumer_group,
+                    'count', sum(u.messages) OVER (PARTITION BY u.rank),
+                    'partitionId', (SELECT p.partition_id FROM queen.partition p WHERE p.pid = u.pid),
+                    'offset', u.first_offset, 'deliveries', u.deliveries,
+                    'text', format('A message was delivered to group %s %s times without an answer, and may be killing its '
+                                   'consumers. Set the queue option maxDeliveries to make such messages dead letters.',
+                                   u.consumer_group, u.deliveries))
+           FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
+         UNION ALL
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
                     'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
                   WHERE w.paused_at IS NULL AND w.behind > 300) g
           WHERE g.place <= 10)
          UNION ALL
-        (SELECT 7, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
+        (SELECT 8, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
            FROM (SELECT f.queue, count(*) AS n
                    FROM failure f
                    JOIN queen.queue q ON q.tenant = me AND q.name = f.queue
@@ -5762,7 +5856,7 @@ BEGIN
                     AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
                   GROUP BY f.queue) u)
          UNION ALL
-        (SELECT 8, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
+        (SELECT 9, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
     SELECT json_build_object(
                'at', now,
                'totals', (SELECT json_build_object(
@@ -6143,6 +6237,9 @@ REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 -- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
 -- call checks for messages periodically.
 --
+-- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
+-- it gets those since the first wait.
+--
 -- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
 -- queen.run_timers does.
 --
@@ -6154,7 +6251,8 @@ REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 -- Result: ready is true if there may be a message, and false after the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 CREATE PROCEDURE queen.wait(
     queue text,
@@ -6187,7 +6285,8 @@ REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
 --         the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative, or queues is NULL, is empty or contains NULL).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); those of queen.run_timers.
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
 CREATE PROCEDURE queen.wait_any(
     queues text[],
@@ -6269,70 +6368,100 @@ SELECT p.qid,
                       WHERE pid = p.pid ORDER BY upto DESC LIMIT 1) t ON true;
 COMMENT ON VIEW queen.partition_extent IS 'Part of the other views: first and last offset of each partition.';
 
--- Internal: the position of each consumer group in each partition that the group reads. A partition that no group reads
--- has one row without a group. No role may select from this view.
+-- Internal: the stored position of each consumer group in each partition that the group reads. A partition that no group
+-- reads has one row without a group. A registered group reads every partition of its queue. All other groups have named
+-- a partition in every pop, and read only these partitions. No role may select from this view.
+--
+-- Only this view chooses between the two cursors: the parallel one counts wherever both exist. The messages up to
+-- `passed` are settled, except those in `unconfirmed` and in the table delivery. `passed` is NULL without a cursor.
+CREATE VIEW queen.stored_position AS
+SELECT e.qid, e.pid, e.partition_id, e.created_at, e.last_write_at, e.log_start, e.last_offset, g.*
+  FROM queen.partition_extent e
+  LEFT JOIN LATERAL (
+       SELECT r.gid, r.name AS consumer_group, r.start_at, c.*
+         FROM queen.subscription r
+         -- Branches with a LIMIT run one after the other, so the second one runs only if the first has no row.
+         LEFT JOIN LATERAL (
+             (SELECT true AS is_parallel, c.upto AS passed,
+                     -- The offsets of pops that are open or rolled back: `taken` lists them with a row that is not
+                     -- visible. Each entry is seq, first and last offset, as little-endian numbers of 8 bytes.
+                     CASE WHEN c.oldest < c.seq THEN (
+                          SELECT range_agg(int8range(('x' || t[2])::bit(64)::bigint, ('x' || t[3])::bit(64)::bigint, '[]'))
+                            FROM regexp_matches(regexp_replace(encode(c.taken, 'hex'), repeat('(..)', 8),
+                                                               E'\\8\\7\\6\\5\\4\\3\\2\\1', 'g'),
+                                                repeat('(.{16})', 3), 'g') t
+                           WHERE ('x' || t[1])::bit(64)::bigint <> ALL (ARRAY(
+                                 SELECT w.seq FROM queen.parallel_cursor w
+                                  WHERE w.gid = c.gid AND w.pid = c.pid AND w.seq >= c.oldest))) END AS unconfirmed,
+                     NULL::uuid AS lease_id, NULL::bigint AS batch_end, NULL::timestamptz AS expires_at, 0 AS retries,
+                     NULL::timestamptz AS not_before, NULL::bytea AS deliveries
+                FROM queen.parallel_cursor c
+               WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
+               UNION ALL
+             (SELECT false, c.committed, NULL, c.lease_id, c.batch_end, c.expires_at, c.retries, c.not_before, c.deliveries
+                FROM queen.cursor c
+               WHERE c.gid = r.gid AND c.pid = e.pid ORDER BY c.seq DESC LIMIT 1)
+               LIMIT 1) c ON true
+        WHERE r.qid = e.qid AND (r.registered OR c.passed IS NOT NULL)) g ON true;
+COMMENT ON VIEW queen.stored_position IS 'Part of the other views: the cursor of each consumer group in each partition that it reads.';
+
+-- Internal: the rows of stored_position with the counts that follow from them. No role may select from this view.
 --
 -- Offsets up to `settled` are settled or removed by retention. Later offsets up to `held` have an active lease, and
--- later offsets up to `last_offset` are pending. A registered group reads every partition of its queue. All other
--- groups have named a partition in every pop, and read only these partitions.
+-- later offsets up to `last_offset` are pending.
 CREATE VIEW queen.group_position AS
 WITH clock AS MATERIALIZED (SELECT clock_timestamp() AS now)
-SELECT e.qid,
-       e.pid,
-       e.log_start,
-       e.last_offset,
+SELECT g.qid,
+       g.pid,
+       g.log_start,
+       g.last_offset,
        g.gid,
-       g.name AS consumer_group,
+       g.consumer_group,
        least(x.settled, d.first_unsettled - 1) AS settled,
        -- The offset before the first message that is neither settled nor leased.
        least(CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END,
              d.first_waiting - 1) AS held,
        CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
        CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
-       e.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
+       g.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
            + coalesce(d.waiting, 0) AS pending,
        CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
            + coalesce(d.leased, 0) AS processing,
        coalesce(g.retries, 0) AS retries,
-       clock.now
+       clock.now,
+       g.is_parallel,
+       g.passed,
+       g.unconfirmed,
+       g.not_before
   FROM clock
- CROSS JOIN queen.partition_extent e
-  LEFT JOIN LATERAL (SELECT r.gid, r.name, r.start_at, c.committed, c.batch_end, c.lease_id, c.expires_at, c.retries
-                       FROM queen.subscription r
-                       LEFT JOIN LATERAL (
-                            SELECT * FROM (
-                                SELECT 1 AS n, upto AS committed, NULL::bigint AS batch_end, NULL::uuid AS lease_id,
-                                       NULL::timestamptz AS expires_at, 0 AS retries
-                                  FROM (SELECT upto FROM queen.parallel_cursor
-                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) p
-                                 UNION ALL
-                                SELECT 2, committed, batch_end, lease_id, expires_at, retries
-                                  FROM (SELECT * FROM queen.cursor
-                                         WHERE gid = r.gid AND pid = e.pid ORDER BY seq DESC LIMIT 1) o) both_kinds
-                             ORDER BY n LIMIT 1) c ON true
-                      WHERE r.qid = e.qid AND (r.registered OR c.committed IS NOT NULL)) g ON true
+ CROSS JOIN queen.stored_position g
  CROSS JOIN LATERAL (
-       SELECT greatest(e.log_start - 1,
+       SELECT greatest(g.log_start - 1,
               CASE WHEN g.gid IS NULL THEN -1
-                   WHEN g.committed IS NOT NULL THEN g.committed
+                   WHEN g.passed IS NOT NULL THEN g.passed
                    -- The group has no cursor yet, so it starts where its subscription says.
-                   WHEN e.created_at > g.start_at THEN -1
-                   WHEN coalesce(e.last_write_at < g.start_at, true) THEN e.last_offset
-                   ELSE queen.offset_before(e.pid, e.log_start - 1, e.last_offset, g.start_at)
+                   WHEN g.created_at > g.start_at THEN -1
+                   WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
+                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at)
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
   -- Received messages of a parallel partition that are not settled.
   LEFT JOIN LATERAL (
        SELECT min(v.first_offset) AS first_unsettled,
               min(v.first_offset) FILTER (WHERE NOT v.is_leased) AS first_waiting,
-              sum(v.messages) FILTER (WHERE NOT v.is_leased)::bigint AS waiting,
-              sum(v.messages) FILTER (WHERE v.is_leased)::bigint AS leased,
+              sum(v.last_offset - v.first_offset + 1) FILTER (WHERE NOT v.is_leased)::bigint AS waiting,
+              sum(v.last_offset - v.first_offset + 1) FILTER (WHERE v.is_leased)::bigint AS leased,
               (array_agg(v.lease_id ORDER BY v.due_at) FILTER (WHERE v.is_leased))[1] AS lease_id,
               min(v.due_at) FILTER (WHERE v.is_leased) AS expires_at
-         FROM (SELECT w.first_offset, w.lease_id, w.due_at, w.last_offset - greatest(w.first_offset, e.log_start) + 1 AS messages,
+         FROM (SELECT greatest(w.first_offset, g.log_start) AS first_offset, w.last_offset, w.lease_id, w.due_at,
                       w.lease_id IS NOT NULL AND w.due_at > clock.now AS is_leased
                  FROM queen.delivery w
-                WHERE w.gid = g.gid AND w.pid = e.pid AND w.last_offset >= e.log_start) v) d ON true;
+                WHERE g.is_parallel AND w.gid = g.gid AND w.pid = g.pid
+                UNION ALL
+               SELECT greatest(lower(u), g.log_start), upper(u) - 1, NULL, NULL, false
+                 FROM unnest(g.unconfirmed) u
+                WHERE g.unconfirmed IS NOT NULL) v
+        WHERE v.last_offset >= g.log_start) d ON true;
 COMMENT ON VIEW queen.group_position IS 'Part of the other views: position of each consumer group in each partition that it reads.';
 
 -- The columns pending and processing count the messages of the slowest consumer group in each partition. __QUEUE_MODE__
@@ -6631,7 +6760,7 @@ CREATE VIEW queen.timers WITH (security_barrier) AS
 SELECT t.queue,
        t.timer_key,
        t.partition,
-       t.deliver_at,
+       greatest(t.deliver_at, t.updated_at) AS deliver_at,
        t.message_id,
        coalesce(t.transaction_id, t.message_id::text) AS transaction_id,
        t.last_error,
@@ -6651,7 +6780,7 @@ COMMENT ON COLUMN queen.timers.created_at IS 'When a message was first scheduled
 COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced.';
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
-SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at
+SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -6659,6 +6788,7 @@ COMMENT ON VIEW queen.maintenance IS 'When automatic maintenance (retention and 
 COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all queues ended. NULL before the first one.';
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
+COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
 
 -- 90-revoke-default-rights.sql
 

@@ -186,7 +186,8 @@ async fn a_failure_finds_its_lease_among_several_required_ones() {
     db.push("other", "x").await;
     let other = db.pop("'other'").await;
     let failure = json!({"type": "ack", "transactionId": "a", "partitionId": batch.partition_id, "consumerGroup": "g", "status": "failed"});
-    let response = transaction(&db, json!({"operations": [failure], "requiredLeases": [other.lease, batch.lease]})).await;
+    let response =
+        transaction(&db, json!({"operations": [failure], "requiredLeases": [other.lease, batch.lease]})).await;
     assert_eq!(response["success"], true, "{response}");
     assert_eq!(db.cursor("in", "g").await, "-1|1|f");
 }
