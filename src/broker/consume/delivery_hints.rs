@@ -19,6 +19,7 @@
 //! If a push races with the acknowledgment of a partition's last message, at least one of them writes a delivery hint
 //! that points pops to the new message, because each writes its own rows before it reads the other's uncommitted rows.
 
+use crate::broker::position::parallel::HeldReceived;
 use crate::broker::position::{self, Consumer};
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
@@ -251,6 +252,15 @@ pub fn store_rest(consumer: &Consumer<'_>, rest: &Delivery, hinted_at: i64) {
     let due_at = delivery::insert(consumer.tables, rest);
     if due_at != hinted_at {
         add_for_delivery(consumer, &Delivery { due_at, ..*rest });
+    }
+}
+
+/// Stores the position of a parallel partition. The first one also needs hints for its deliveries, which may come from an
+/// ordered cursor, or may have been missed by a concurrent registration of the group.
+pub fn write_position(consumer: &Consumer<'_>, held: &HeldReceived<'_>) {
+    held.write();
+    if held.is_first() {
+        add_for_deliveries(consumer);
     }
 }
 

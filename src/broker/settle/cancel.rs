@@ -129,9 +129,6 @@ const MAX_EARLIER_ROWS: i64 = 100;
 /// `false` if the group has received the message.
 fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: i64) -> bool {
     let ((gid, pid), now, first) = (consumer.ids(), clock::now(), held.received.upto + 1);
-    if held.is_first() {
-        delivery_hints::add_for_deliveries(consumer);
-    }
     let is_rolled_back = held.rolled_back.iter().any(|&(first, last)| (first..=last).contains(&offset));
     if is_rolled_back {
         held.received.take_back(offset, offset);
@@ -143,6 +140,6 @@ fn skip_unreceived(consumer: &Consumer<'_>, mut held: HeldReceived<'_>, offset: 
         }
         delivery_hints::add(consumer.tables, consumer.group, pid, clock::now());
     }
-    held.write();
+    delivery_hints::write_position(consumer, &held);
     is_rolled_back || offset >= first
 }

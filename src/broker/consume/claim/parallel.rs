@@ -16,9 +16,6 @@ use queen_core::delivery_counts::DeliveryCounts;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
     let (tables, (gid, pid), now) = (consumer.tables, consumer.ids(), clock::now());
-    if held.is_first() {
-        delivery_hints::add_for_deliveries(consumer);
-    }
     let room = match consumer.queue.options.concurrency_limits().partition {
         limit if limit == 0 || request.auto_ack => Ok(i64::MAX),
         limit => request.room(tables, gid, Some(pid), limit),
@@ -208,7 +205,7 @@ impl Pop<'_, '_> {
     fn end(self) -> Claim {
         // Write the position before looking for new messages, so that either this pop sees a concurrent push, or the
         // push sees that the group has caught up.
-        self.held.write();
+        delivery_hints::write_position(self.consumer, &self.held);
         let (tables, pid, received) = (self.consumer.tables, self.consumer.partition.pid, &self.held.received);
         let has_new = segment::tail(tables, pid, Visibility::IncludingUncommitted).offset > received.upto;
         let revisit = match self.not_before {
