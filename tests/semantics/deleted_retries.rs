@@ -11,12 +11,17 @@ async fn a_pop_reads_on_after_retries_that_retention_has_deleted() {
         let lease = db.rows("SELECT lease_id FROM queen.pop('q')").await;
         format!("SELECT queen.release('{lease}')")
     };
-    let release_old = push_and_pop("old").await;
-    db.age("q", 3600).await;
-    let release_new = push_and_pop("new").await;
-    for sql in [release_old.as_str(), &release_new, "SELECT queen.maintain()"] {
-        db.run(sql).await;
+    let mut releases = Vec::new();
+    for id in ["a", "b", "c"] {
+        releases.push(push_and_pop(id).await);
     }
+    db.age("q", 3600).await;
+    releases.push(push_and_pop("new").await);
+    for release in releases {
+        db.run(&release).await;
+    }
+    db.run("SELECT queen.maintain()").await;
     assert_eq!(db.stored_ids("q").await, "new");
-    assert_eq!(db.rows("SELECT transaction_id FROM queen.pop('q')").await, "new");
+    // A pop that names the partition reads it only once, however many delivery hints lead there.
+    assert_eq!(db.pop("'q', partition => 'Default'").await.ids, "new");
 }
