@@ -4,6 +4,7 @@
 //! **The stored rows decide.** The option `parallel` decides only which kind a pop creates or converts to, and in which
 //! table a search begins.
 
+mod across;
 pub mod ordered;
 pub mod parallel;
 pub mod progress;
@@ -17,7 +18,8 @@ use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
-use crate::tables::{delivery, parallel_cursor, segment};
+use crate::tables::{parallel_cursor, segment};
+pub use across::{holder_of, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::parallel::{Received, Writer};
@@ -229,107 +231,4 @@ impl<'a> Consumer<'a> {
         let held = HeldCursor::lock(self, IfLocked::Skip, |_| false).map(HeldCursor::keep_locked);
         held.is_some_and(|cursor| cursor.is_stored() || !parallel_cursor::exists(self.tables, gid, pid))
     }
-}
-
-/// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
-pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
-    let mut found = cursor::of_lease(tables, lease);
-    found.extend(delivery::of_lease(tables, lease).into_iter().map(|one| (one.gid, one.pid)));
-    found.sort_unstable_by_key(|&(gid, pid)| (pid, gid));
-    found.dedup();
-    found
-}
-
-/// Returns the group that has this lease, live or expired, on the partition.
-pub fn holder_of(tables: &Tables, pid: i64, lease: u128) -> Option<i64> {
-    let has_lease =
-        |gid| cursor::newest(tables, gid, pid).and_then(|cursor| cursor.lease).is_some_and(|l| l.id == lease);
-    let ordered = cursor::of_lease(tables, lease).into_iter().find(|&(gid, of)| of == pid && has_lease(gid));
-    let parallel = || delivery::of_lease(tables, lease).into_iter().find(|one| one.pid == pid).map(|one| one.gid);
-    ordered.map(|(gid, _)| gid).or_else(parallel)
-}
-
-/// Returns the partitions that a group has read, also in open transactions. Returns `None` if there are more than
-/// `limit`.
-pub fn partitions_of(tables: &Tables, gid: i64, limit: usize) -> Option<Vec<i64>> {
-    let mut pids = cursor::few_of_group(tables, gid, limit)?;
-    pids.extend(parallel_cursor::of_group(tables, gid));
-    pids.sort_unstable();
-    pids.dedup();
-    (pids.len() <= limit).then_some(pids)
-}
-
-/// Moves a group in each of the partitions `pids` behind the offset that `target` returns. This ends its leases, and
-/// resets its counts. Calls `moved` with the partition, the offset and, if it is ordered, the old and the new cursor.
-///
-/// To avoid deadlocks with acknowledgments, this locks all ordered partitions first.
-pub fn move_all(
-    tables: &Tables,
-    gid: i64,
-    pids: &[i64],
-    target: &impl Fn(i64) -> i64,
-    moved: &mut impl FnMut(i64, i64, Option<(&Cursor, &Cursor)>),
-) {
-    let mut parallel = Vec::new();
-    for &pid in pids {
-        // Lock the cursor first, because a pop may be switching the partition to the parallel engine.
-        let locked = cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |_| false);
-        if parallel_cursor::newest(tables, gid, pid).is_some() {
-            parallel.push(pid);
-            continue;
-        }
-        let before = if let LockedCursor::Held(cursor) = &locked { cursor } else { &Cursor::initial(gid, pid, -1) };
-        let after = before.restarted_after(target(pid));
-        cursor::replace(tables, &after);
-        moved(pid, after.committed, Some((before, &after)));
-    }
-    for pid in parallel {
-        parallel_cursor::lock_alone(tables, gid, pid);
-        if parallel_cursor::newest(tables, gid, pid).is_none() {
-            // The first parallel pop was rolled back, perhaps together with the option that allowed it.
-            move_all(tables, gid, &[pid], target, moved);
-            continue;
-        }
-        delivery::remove_all(tables, gid, pid);
-        let upto = target(pid);
-        parallel_cursor::replace_all(tables, gid, pid, upto);
-        moved(pid, upto, None);
-    }
-}
-
-/// Deletes the positions and leases of `groups`, and returns the number of positions. Waits for the transactions that
-/// use them, in the order of [`move_all`].
-pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
-    let sorted = |of_group: fn(&Tables, i64) -> Vec<i64>| {
-        let of_groups = groups.iter().map(|group| (group, of_group(tables, group.gid)));
-        let mut found: Vec<_> =
-            of_groups.flat_map(|(group, pids)| pids.into_iter().map(|pid| (&group.name, pid, group.gid))).collect();
-        found.sort_unstable();
-        found
-    };
-    let mut removed = 0;
-    // Repeat, because pops may create cursors meanwhile.
-    while let cursors @ [_, ..] = &sorted(cursor::of_group)[..] {
-        for &(_, pid, gid) in cursors {
-            if let LockedCursor::Held(cursor) = cursor::lock_unless(tables, gid, pid, IfLocked::Wait, |_| false) {
-                cursor::remove(tables, &cursor);
-                removed += 1;
-            }
-        }
-    }
-    for (_, pid, gid) in sorted(parallel_cursor::of_group) {
-        parallel_cursor::lock_alone(tables, gid, pid);
-        delivery::remove_all(tables, gid, pid);
-        parallel_cursor::remove(tables, gid, pid);
-        removed += 1;
-    }
-    removed
-}
-
-/// Deletes the rows of dropped groups and partitions, and cursors that newer ones have replaced. Returns their number.
-pub fn remove_unused_rows() -> i64 {
-    cursor::remove_orphans()
-        + delivery::remove_orphans()
-        + parallel_cursor::remove_orphans()
-        + parallel_cursor::remove_outdated()
 }

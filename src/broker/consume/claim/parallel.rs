@@ -207,7 +207,9 @@ impl Pop<'_, '_> {
         // push sees that the group has caught up.
         delivery_hints::write_position(self.consumer, &self.held);
         let (tables, pid, received) = (self.consumer.tables, self.consumer.partition.pid, &self.held.received);
-        let has_new = segment::tail(tables, pid, Visibility::IncludingUncommitted).offset > received.upto;
+        // What this backend has seen may have been rolled back, so only a pop with messages relies on it.
+        let has_new = (!self.batches.is_empty() && segment::has_seen_after(pid, received.upto))
+            || segment::tail(tables, pid, Visibility::IncludingUncommitted).offset > received.upto;
         let revisit = match self.not_before {
             _ if self.has_more || received.may_get_back() => Revisit::Soon,
             Some(time) if self.batches.is_empty() => Revisit::At(time),
