@@ -181,9 +181,20 @@ impl History {
             return false;
         }
         let start = if pop.starts_late && name != QUEUE_MODE { self.now.earliest } else { i64::MIN };
-        let new = Group { conflates: name == NEWEST, ..self.new_group(start, reads_all) };
+        // A group that a seek of one partition has created begins to conflate now, unless a cancel has made it parallel.
+        let is_old = self.state().group(queue, name).is_some();
+        let conflates =
+            name == NEWEST && (!is_old || self.session().connection.read(&format!("{query} AND conflation")).is_true());
+        let is_parallel = |group: &Group| group.positions.values().any(|position| position.is_parallel);
+        ensure!(
+            !conflates || !self.state().group(queue, name).is_some_and(is_parallel),
+            "order: {name} of {queue} conflates, although it has read in parallel"
+        );
+        let new = self.new_group(start, reads_all);
         let subscribe = move |state: &mut State| {
-            state.queue_mut(queue).groups.entry(name).or_insert_with(|| new.clone()).reads_all |= reads_all;
+            let group = state.queue_mut(queue).groups.entry(name).or_insert_with(|| new.clone());
+            group.reads_all |= reads_all;
+            group.conflates |= conflates;
         };
         if !is_subscribed(&self.committed, pop, queue) && self.observer.read(&query).is_true() {
             subscribe(&mut self.committed);
