@@ -175,6 +175,8 @@ pub extern "C-unwind" fn queen_splitter(argument: Datum) {
 /// Commits `work` in a database, while the pop that has started this worker waits.
 fn work_for_pop(database: Datum, work: fn(&str)) {
     worker::connect(Oid::from(database.value() as u32));
+    // The pop must not wait for a standby. Whatever builds on this commit comes later in the WAL.
+    worker::set(c"synchronous_commit", c"off");
     BackgroundWorker::transaction(|| {
         if worker::has_extension() {
             with_lock_timeout(FOR_POP_LOCK_TIMEOUT, || work(worker::text()));

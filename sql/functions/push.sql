@@ -15,7 +15,7 @@
 -- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
 -- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
 -- duplicates. Until then, queen.cancel_timer can cancel it. Without timer_key, a repeated push returns the id of the
--- first message, with the status 'duplicate', or 'rescheduled' if it asks for an earlier time.
+-- first message, with the status 'duplicate', unless it asks for an earlier time.
 --
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.

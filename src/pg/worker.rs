@@ -4,7 +4,7 @@
 use super::latch::wait_latch;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BackgroundWorkerStatus, DynamicBackgroundWorker};
 use pgrx::pg_sys::{self, Datum, Oid};
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::time::Duration;
 
 /// Returns whether PostgreSQL is loading `shared_preload_libraries`. The process that launches queen's background
@@ -90,13 +90,15 @@ pub fn connect(database: Oid) {
         pg_sys::BackgroundWorkerInitializeConnectionByOid(database, Oid::INVALID, 0);
     }
     // Override the defaults of the database and the role, because a worker must write, and must see the latest commits.
-    for (name, value) in
-        [(c"default_transaction_read_only", c"off"), (c"default_transaction_isolation", c"read committed")]
-    {
-        let (context, source) = (pg_sys::GucContext::PGC_SUSET, pg_sys::GucSource::PGC_S_OVERRIDE);
-        // SAFETY: both settings exist, and PostgreSQL copies the strings.
-        unsafe { pg_sys::SetConfigOption(name.as_ptr(), value.as_ptr(), context, source) };
-    }
+    set(c"default_transaction_read_only", c"off");
+    set(c"default_transaction_isolation", c"read committed");
+}
+
+/// Changes a setting for the rest of this worker's life.
+pub fn set(name: &CStr, value: &CStr) {
+    let (context, source) = (pg_sys::GucContext::PGC_SUSET, pg_sys::GucSource::PGC_S_OVERRIDE);
+    // SAFETY: both strings end with a zero byte, and PostgreSQL copies them.
+    unsafe { pg_sys::SetConfigOption(name.as_ptr(), value.as_ptr(), context, source) };
 }
 
 /// Returns the string argument that [`Worker::start`] has passed to this background worker.

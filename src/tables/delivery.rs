@@ -10,6 +10,7 @@ use crate::pg::table::{Table, Tables};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use queen_core::id::lease_id;
+use std::collections::HashSet;
 
 /// The index on group, partition, `lease_id IS NULL` and `due_at`.
 pub(super) const BY_PARTITION: usize = 0;
@@ -163,6 +164,17 @@ pub fn lock(tables: &Tables, delivery: &Delivery, if_locked: IfLocked) -> Lock {
 /// Returns the rows that list a lease's messages, in the order in which transactions must lock them.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<Delivery> {
     all(tables, BY_LEASE, &[eq(1, Value::Uuid(lease))])
+}
+
+/// Returns partition and first offset of the lease's rows that other open transactions are changing.
+pub fn being_changed(tables: &Tables, lease: u128) -> HashSet<(i64, i64)> {
+    let table = tables.delivery().borrow();
+    let mut scan = table.scan(BY_LEASE, &[eq(1, Value::Uuid(lease))], Visibility::IncludingUncommitted);
+    let mut found = HashSet::new();
+    while let Some(one) = read(&mut scan) {
+        found.extend(scan.in_progress().map(|_| (one.pid, one.first)));
+    }
+    found
 }
 
 /// Returns whether a pop, committed or not, has leased one of these messages again since their lease has expired.

@@ -116,13 +116,13 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     replaced.first() == Some(&Some(true))
 }
 
-/// Returns id and time of the earliest timer without a key that has the destination and the transaction id of `like`,
-/// and is stored less than `window` microseconds before or after it.
-pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<(u128, i64)> {
-    let statement = "SELECT message_id, deliver_at FROM queen.timer \
+/// Returns the id of the earliest timer without a key that has the destination and the transaction id of `like`,
+/// and is stored less than `window` microseconds before it.
+pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
+    let statement = "SELECT message_id FROM queen.timer \
           WHERE hashtextextended(tenant::text || queue || partition || transaction_id, 0) \
                 = hashtextextended($1::text || $2 || $3 || $4, 0) \
-            AND transaction_id IS NOT NULL AND timer_key = message_id::text AND deliver_at >= $5 AND deliver_at < $6 \
+            AND transaction_id IS NOT NULL AND timer_key = message_id::text AND deliver_at >= $5 AND deliver_at <= $6 \
             AND (tenant, queue, partition, transaction_id) IS NOT DISTINCT FROM ($1, $2, $3, $4) \
           ORDER BY deliver_at LIMIT 1";
     let due_at = like.deliver_at.max(like.now);
@@ -134,10 +134,9 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<(u128, i64)> {
         like.partition.into(),
         like.transaction_id.into(),
         spi::time(from),
-        spi::time(due_at + window),
+        spi::time(due_at),
     ];
-    let read = |row: &SpiHeapTupleData<'_>| Ok(spi::read_id(&row[1])?.zip(spi::read_time(&row[2])?));
-    spi::query("looking for a repeated timer", statement, &values, read).pop()?
+    spi::query("looking for a repeated timer", statement, &values, |row| spi::read_id(&row[1])).pop()?
 }
 
 /// Deletes a scheduled message, and returns its transaction id (deduplication key). Returns `None` if the timer does

@@ -137,3 +137,70 @@ async fn two_pops_do_not_file_the_same_expired_retry() {
     assert_eq!(drain(&session).await, "");
     assert_eq!(session.one("SELECT string_agg(transaction_id, ' ' ORDER BY \"offset\") FROM queen.dlq()").await, "a b");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_renewal_of_an_expired_lease_does_not_hide_its_message() {
+    let [session, open] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    push(&session, "a").await;
+    let expired = pop(&session, "lease_seconds => 1").await;
+    outlast_short_leases(&session).await;
+    open.run("BEGIN").await;
+    assert_eq!(open.one(&format!("SELECT queen.renew_lease({}) IS NULL", lease(&expired[0]))).await, "t");
+    assert_eq!(ids(&wait_and_pop(&session, "").await), "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_asks_a_client_that_rolls_back_for_at_most_one_empty_pop_a_second() {
+    let [session] = sessions().await;
+    create(&session, json!({"parallel": "all"})).await;
+    session.run("SELECT queen.push('q', '1', 'p' || n) FROM generate_series(1, 20) n").await;
+    session.run("SELECT queen.ack_lease(lease_id) FROM queen.pop('q', 'g', 20, max_partitions => 0) LIMIT 1").await;
+    session.run("INSERT INTO queen.ready SELECT gid, clock_timestamp(), pid FROM queen.parallel_cursor").await;
+    let (start, mut empty_pops) = (std::time::Instant::now(), 0);
+    for _ in 0..30 {
+        if session.one("CALL queen.wait('q', 'g', 0)").await == "t" {
+            session.run("BEGIN; SELECT queen.pop('q', 'g'); ROLLBACK").await;
+            empty_pops += 1;
+        }
+    }
+    assert!((1..=start.elapsed().as_secs() + 1).contains(&empty_pops), "{empty_pops} in {:?}", start.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pop_that_splits_a_batch_does_not_wait_for_a_standby() {
+    let cluster = queen_tests::Cluster::start();
+    let session = Session::open(&cluster, &cluster.fresh_database().await).await;
+    create(&session, json!({"parallel": "all"})).await;
+    push(&session, "a b").await;
+    session.run("SELECT queen.release(lease_id) FROM queen.pop('q', 'g', 2) LIMIT 1").await;
+    session.run("SET synchronous_commit = local; SET statement_timeout = '60s'").await;
+    cluster.configure(&[("synchronous_standby_names", "absent")]);
+    session.run("SELECT pg_reload_conf()").await;
+    session.wait_for("SELECT current_setting('synchronous_standby_names') = 'absent'").await;
+    session.run("CHECKPOINT; BEGIN").await;
+    assert_eq!(ids(&pop(&session, "").await), "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_scheduled_pushes_neither_wait_nor_fail_a_serializable_transaction() {
+    let [one, other, observer] = sessions().await;
+    let schedule = |id: &str, minutes: i32| {
+        format!("SELECT status FROM queen.push('q', '1', transaction_id => '{id}', delay => '{minutes} min')")
+    };
+    create(&one, json!({"parallel": "all"})).await;
+    one.run(&schedule("a", 50)).await;
+    one.run(&format!("BEGIN; {}", schedule("a", 10))).await;
+    assert_eq!(without_waiting(&other, &observer, &schedule("a", 40)).await, "scheduled");
+    one.run("COMMIT").await;
+    assert_eq!(one.one("SELECT count(*) FROM queen.timers WHERE deliver_at < now() + '11 min'").await, "1");
+
+    for (session, id) in [(&one, "b"), (&other, "c")] {
+        session.run(&format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {}", schedule(id, 10))).await;
+    }
+    for (session, id) in [(&one, "d"), (&other, "e")] {
+        session.run(&schedule(id, 10)).await;
+    }
+    one.run("COMMIT").await;
+    other.run("COMMIT").await;
+}

@@ -81,3 +81,13 @@ async fn no_hint_counts_as_lost_beside_open_transactions_pauses_leases_and_delay
         }
     }
 }
+
+#[tokio::test]
+async fn maintain_with_an_old_snapshot_leaves_the_check_to_the_next_round() {
+    let (db, session) = open(shared_cluster(), r#"{"parallel": "none"}"#).await;
+    session.run("SELECT queen.push('q', '1', 'p' || n) FROM generate_series(1, 1010) n").await;
+    let old = Session::open(shared_cluster(), &db).await;
+    old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    assert_eq!(lost_after_maintain(&session).await, 0);
+    assert_eq!(lost_after_maintain(&old).await, 0);
+}

@@ -80,14 +80,15 @@ async fn a_repeated_push_returns_the_id_of_the_first() {
 }
 
 #[tokio::test]
-async fn a_repeated_push_for_an_earlier_time_keeps_the_id_even_after_the_message_is_stored() {
+async fn a_repeated_push_for_an_earlier_time_comes_first_and_is_found_after_it_is_stored() {
     let db = queue(r#""all""#).await;
-    let (id, _) = schedule(&db, "payload => '1', delay => '30 min'").await;
-    assert_eq!(schedule(&db, "payload => '2', delay => '0'").await, (id.clone(), "rescheduled".to_owned()));
+    schedule(&db, "payload => '1', delay => '30 min'").await;
+    let (id, status) = schedule(&db, "payload => '2', delay => '0'").await;
+    assert_eq!(status, "scheduled");
     db.run("CALL queen.run_timers(60000)").await;
     assert_eq!(db.rows("SELECT message_id, payload FROM queen.messages('q')").await, format!("{id}|2"));
     assert_eq!(schedule(&db, "payload => '3', delay => '1 min'").await, (id.clone(), "duplicate".to_owned()));
-    assert_eq!(db.rows("SELECT count(*) FROM queen.timers").await, "0");
+    assert_eq!(db.rows("SELECT count(*) FROM queen.timers").await, "1");
     assert_eq!(db.rows(&format!("SELECT queen.cancel('q', '{id}')")).await, "cancelled");
 }
 

@@ -18,6 +18,10 @@ const GRACE: i64 = DAMAGED_RETRY_INTERVAL + 1_000_000;
 /// Checks the next partitions of all tenants. If `caller` is a tenant, the warnings name only its queues. The caller
 /// holds the lock of maintenance.
 pub fn heal(tables: &Tables, caller: Option<u128>) {
+    // An old snapshot could not record where the check has stopped.
+    if transaction::old_snapshot() {
+        return;
+    }
     let before = HintCheck::read();
     let (mut at, mut left, mut lost) = (before, CHECKS_PER_ROUND, 0);
     while left > 0 {

@@ -12,7 +12,8 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::subscription::Subscription;
 use crate::tables::{delivery_hint, segment, subscription};
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
 
 /// The earliest time at which a pop may find messages, in microseconds since 2000-01-01 UTC. `None` means that only
 /// another transaction's commit can make messages available.
@@ -130,7 +131,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
                 };
                 needless += usize::from(is_idle && due.in_progress.is_none());
                 // A pop deletes or postpones such hints, so that later searches need not read them.
-                if needless > MAX_SKIPPED { Some(now) } else { next }
+                if needless == MAX_SKIPPED + 1 && may_ask_for_cleanup(group.gid, now) { Some(now) } else { next }
             }
             // The commit of this hint wakes waiting consumers.
             _ if is_inserted => None,
@@ -164,6 +165,17 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
     // concurrent pop is postponing.
     let later = delivery_hint::earliest_after(tables, group.gid, now, earliest.unwrap_or(upto).min(upto));
     later.or(earliest.filter(|&earliest| earliest <= upto))
+}
+
+/// Returns true at most once a second for a group, because a client that rolls its empty pops back never cleans up.
+fn may_ask_for_cleanup(gid: i64, now: i64) -> bool {
+    thread_local! {
+        static ASKED_AT: RefCell<HashMap<i64, i64>> = RefCell::default();
+    }
+    ASKED_AT.with_borrow_mut(|asked| {
+        asked.retain(|_, at| (*at..*at + RECHECK).contains(&now));
+        !asked.contains_key(&gid) && asked.insert(gid, now).is_none()
+    })
 }
 
 fn has_uncommitted_messages(tables: &Tables, pid: i64) -> bool {

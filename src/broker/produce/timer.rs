@@ -66,7 +66,7 @@ pub struct Scheduled {
 /// id. If `deliver_at` is in the past, the message is due now.
 ///
 /// A message without a key that would be dropped as a duplicate at its time is dropped at once, so that the caller gets
-/// the id of the original. If the original is a timer for a later time, the message takes its place and its id.
+/// the id of the original.
 ///
 /// # Errors
 /// Returns `TimerHorizonExceeded` if `deliver_at` is too far in the future. Also returns an error if the queue's
@@ -85,7 +85,7 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     let queue = queue::find(tables, push.tenant, &push.queue)?;
     let sealer = queue.as_ref().map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten();
     let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
-    let mut new = NewTimer {
+    let new = NewTimer {
         tenant: push.tenant,
         queue: &push.queue,
         key,
@@ -108,17 +108,16 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     let duplicate = |message_id| Ok(Scheduled { message_id, deliver_at: due_at, replaced: false, duplicate: true });
     if let (None, Some(transaction_id), 1..) = (key, new.transaction_id, window) {
         // Look at the timers first, so that one that fires meanwhile is found in its partition.
-        let repeated = timer::find_repeated(&new, window);
+        // An old snapshot may show a timer that is cancelled, and reading it could fail a serializable transaction.
+        let repeated = if transaction::old_snapshot() { None } else { timer::find_repeated(&new, window) };
         let qid = queue::find(tables, push.tenant, &push.queue)?.map(|queue| queue.qid);
         if let Some(partition) = qid.and_then(|qid| partition::find(tables, qid, &push.partition))
             && let Some(stored) = find_message::duplicate(tables, partition.pid, transaction_id, due_at - window)?
         {
             return duplicate(stored.message_id);
         }
-        match repeated {
-            Some((message_id, at)) if at <= due_at => return duplicate(message_id),
-            Some((message_id, _)) => new.message_id = message_id,
-            None => {}
+        if let Some(message_id) = repeated {
+            return duplicate(message_id);
         }
     }
     let replaced = timer::put(&new);

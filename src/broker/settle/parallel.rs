@@ -16,6 +16,7 @@ use crate::tables::delivery::{self, Delivery};
 use crate::tables::segment::Stored;
 use queen_core::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::parallel::without;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Applies a batch of acknowledgments that all carry the lease id `lease`, or that all carry no lease id.
@@ -202,18 +203,23 @@ fn change_lease(
     let mut changed: Vec<Delivery> = Vec::new();
     loop {
         let mut is_complete = true;
+        let being_changed = LazyCell::new(|| delivery::being_changed(tables, lease));
         for mut delivery in delivery::of_lease(tables, lease) {
             let is_known = changed.iter().any(|one| (one.pid, one.first) == (delivery.pid, delivery.first));
             let is_leased = delivery.is_leased(clock::now());
-            if is_known || (!is_leased && if_locked == IfLocked::Wait) {
+            // An expired row is kept from pops only by an open transaction that settles it. Locking it would hide it, too.
+            let is_kept = || {
+                if_locked == IfLocked::Skip
+                    && being_changed.contains(&(delivery.pid, delivery.first))
+                    && !delivery::is_leased_again(tables, &delivery)
+            };
+            if is_known || !(is_leased || is_kept()) {
                 continue;
             }
             let Some(rows) = ConsumerRows::find(tables, tenant, delivery.gid, delivery.pid)? else { continue };
             activity::note_use(tables, &rows.queue, rows.group.gid);
-            match delivery::lock(tables, &delivery, if_locked) {
-                Lock::Held if !is_leased => continue,
+            match if is_leased { delivery::lock(tables, &delivery, if_locked) } else { Lock::Busy } {
                 Lock::Held => change(&rows.consumer(tables), &mut delivery),
-                Lock::Busy if !is_leased && delivery::is_leased_again(tables, &delivery) => continue,
                 Lock::Busy => {}
                 Lock::Gone => {
                     // Another transaction has replaced or deleted this `delivery` row, so start again with the lease's

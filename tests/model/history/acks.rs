@@ -299,7 +299,8 @@ impl History {
         let Ok(result) = self.try_call(&sql, errors) else { return };
         self.hold(Hold::Group(queue, group));
         let is_leased = progress.lease.map_or(Answer::No, |lease| self.is_live(&place, offset, &lease));
-        let is_in_open_pop = self.held_during_call().any(|hold| hold.changes(&place, offset));
+        // After waiting for a transaction, a cancel must take effect.
+        let is_in_open_pop = self.is_changed_by_others(&place, offset);
         let is_right = match result.text() {
             "done" => progress.is_settled,
             "running" if is_in_open_pop => return,

@@ -96,7 +96,13 @@ impl History {
             let may_end_early =
                 before.group_at(place).conflates || position.unsettled(partition).iter().any(ends_batch);
             let is_at_limit = before.is_parallel(place) && self.may_be_at_limit(&after, place, self.now);
-            if (!offsets.is_empty() && may_end_early) || is_at_limit {
+            // Under a limit, a pop takes nothing more once its lease is a second old.
+            let has_limit = ["concurrency", "partitionConcurrency"].map(|name| before.options(place.queue).limit(name));
+            let is_too_slow = before.is_parallel(place)
+                && has_limit.iter().any(Option::is_some)
+                && partitions > 0
+                && self.now.latest - self.now.earliest >= SECOND;
+            if (!offsets.is_empty() && may_end_early) || is_at_limit || is_too_slow {
                 continue;
             }
             let left =

@@ -31,7 +31,8 @@ impl History {
             let is_stored = may_repeat && self.is_duplicate(&state, &push).is_possible();
             return ensure!(is_covered || is_stored, "lost: the scheduled {push:?} is refused as a duplicate");
         }
-        let key = twin.map_or((push.queue, key.map_or(id.clone(), str::to_owned)), |(key, _)| key.clone());
+        ensure!(twin.is_none(), "twice: {push:?} is scheduled with the id of another timer");
+        let key = (push.queue, key.map_or(id.clone(), str::to_owned));
         let expected = if state.timers.contains_key(&key) { "rescheduled" } else { "scheduled" };
         ensure_same!(status, expected, "the status of a timer");
         push.message_id = Some(id);
