@@ -175,6 +175,10 @@ impl History {
         let mut attempt = None;
         for (&offset, row) in taken {
             let Some(row) = row else {
+                // With `auto_ack`, the earlier ones are settled, and a pop that comes by again begins a new batch.
+                if lease.is_none() && attempt.take().is_some() {
+                    position.failures = Failures::default();
+                }
                 ensure!(
                     attempt.is_none(),
                     "order: offset {offset} of {place} is given up before earlier ones are settled"
