@@ -25,7 +25,7 @@ pub struct HeldReceived<'a> {
     /// The ranges whose pop was rolled back. They stay in `received` for the next pop unless this one takes them back.
     pub rolled_back: Vec<(i64, i64)>,
     /// For the group's first parallel pop: the ordered cursor that it replaces, and [`allow_first_pop`]'s lock.
-    first: Option<(HeldCursor, Guard)>,
+    first: Option<Box<(HeldCursor, Guard)>>,
     replaced: Vec<Tid>,
     _locks: [Guard; 2],
 }
@@ -82,7 +82,7 @@ impl<'a> HeldReceived<'a> {
             self.received.take_upto(delivery.last);
             delivery::insert(self.consumer.tables, &delivery);
         }
-        self.first = Some((held, allowed));
+        self.first = Some(Box::new((held, allowed)));
         Some(())
     }
 
@@ -98,7 +98,7 @@ impl<'a> HeldReceived<'a> {
         if self.is_first() || self.received.has_taken() {
             parallel_cursor::write(tables, gid, pid, &self.received, &self.replaced);
         }
-        if let Some((held, _)) = &self.first {
+        if let Some((held, _)) = self.first.as_deref() {
             cursor::remove(tables, &held.cursor);
         }
     }

@@ -110,7 +110,9 @@ fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
                 return Ok(CancelResult::InOpenTransaction);
             }
             other.wait();
-        } else if !(is_parallel && wait_for_switch(consumer)) && !is_held {
+        } else if is_parallel && wait_for_switch(consumer) {
+            continue;
+        } else if !is_held {
             let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
             return Err(error(ErrorKind::InvalidArgument, problem).with_hint(match is_parallel {
                 true => "The partition becomes parallel when its current lease ends. Try again then.",

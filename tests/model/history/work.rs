@@ -7,6 +7,8 @@ use crate::reference::position::{Position, Progress};
 use crate::reference::{Name, Place, State};
 use std::rc::Rc;
 
+type Change = Rc<dyn Fn(&mut State)>;
+
 /// What an open transaction may keep from others until it ends.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Hold {
@@ -33,7 +35,7 @@ pub enum Hold {
 
 #[derive(Clone, Default)]
 pub struct Work {
-    changes: Vec<Rc<dyn Fn(&mut State)>>,
+    changes: Vec<Change>,
     pub holds: Vec<Hold>,
     /// The pushes that the commit stores.
     pub pending: Vec<Push>,

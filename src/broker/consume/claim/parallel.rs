@@ -163,7 +163,7 @@ impl Pop<'_, '_> {
         let withheld = self.request.budget.withhold_above(upto - range.after);
         let read = self.reader.in_order(&mut range, &mut self.request.budget);
         self.request.budget.messages += withheld;
-        let mut rest = Delivery { first: range.after + 1, ..delivery.clone() };
+        let mut rest = Delivery { first: range.after + 1, ..*delivery };
         match read {
             Ok(Deliverable::Messages(found)) => {
                 rest.first = found.last + 1;
