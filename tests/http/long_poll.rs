@@ -274,6 +274,8 @@ async fn push_wakes_a_waiting_pop_without_the_periodic_check() {
 #[tokio::test]
 async fn two_hundred_polls_share_a_hundred_messages_and_each_is_delivered_once() {
     let (http, q) = (shared_sidecar(), unique_queue());
+    // Subscribe first: on a busy machine, the push may come before any of the polls.
+    assert!(http.pop(&q, "consumerGroup=g").await.is_empty());
     let path = format!("/api/v1/pop/queue/{q}?wait=true&timeout=20000&batch=1&consumerGroup=g");
     let mut polls = JoinSet::new();
     for _ in 0..200 {
