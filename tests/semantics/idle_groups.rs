@@ -45,6 +45,7 @@ async fn each_sign_of_life_keeps_a_group_for_the_idle_time() {
         for sign in [
             "SELECT queen.pop('q', 'g', auto_ack => true)",
             "SELECT queen.pop('q', 'g', partition => 'Default', auto_ack => true)",
+            "SELECT queen.pop('q', 'g', partition => 'missing')",
             "SELECT queen.pop_matching('n', consumer_group => 'g', auto_ack => true)",
             "CALL queen.wait('q', 'g', 0)",
             r#"SELECT queen.due_json('[["q", "g"]]')"#,

@@ -168,6 +168,7 @@ impl Search<'_> {
         let by_name = NewSubscription { registered: new.conflation, ..new };
         let Some(partition) = partition::find(self.tables, queue.qid, partition_name) else {
             if let Some(group) = subscription::find(self.tables, queue.qid, self.group) {
+                activity::note_use(self.tables, &queue, group.gid);
                 return self.check_conflation(&group);
             }
             // A group that skips older messages would miss the partition's first ones if it were created only then.

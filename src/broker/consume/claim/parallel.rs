@@ -10,9 +10,10 @@ use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::{clock, transaction};
-use crate::tables::delivery::{self, Delivery};
+use crate::tables::delivery::{self, Delivery, Due};
 use crate::tables::segment;
 use queen_core::delivery_counts::DeliveryCounts;
+use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
     let (tables, (gid, pid), now) = (consumer.tables, consumer.ids(), clock::now());
@@ -35,11 +36,14 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
         not_before: None,
     };
     pop.deliver_rolled_back();
-    // Choose randomly whether new messages or redeliveries come first, so that neither kind starves the other.
-    let is_new_first = now & 1 == 0;
+    let due = pop.find_due();
+    let is_new_first = is_turn_of_new(&due, now);
     let mut delivered = if is_new_first { pop.deliver_new() } else { Ok(()) };
-    while delivered.is_ok() && pop.deliver_due() {
+    let mut reads_on = delivered.is_ok() && pop.deliver_due(due);
+    while reads_on {
         pgrx::check_for_interrupts!();
+        let due = pop.find_due();
+        reads_on = pop.deliver_due(due);
     }
     if !is_new_first {
         delivered = pop.deliver_new();
@@ -50,6 +54,22 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
     }
     request.budget.messages += withheld;
     delivered.map(|()| claim)
+}
+
+/// Redeliveries come before new messages, but only for this many pops of a backend in a row, and this many attempts.
+const MAX_PRECEDENCE: i32 = 10;
+
+/// Beyond [`MAX_PRECEDENCE`], chance decides which kind comes first, so that neither starves the other.
+fn is_turn_of_new(due: &Due, now: i64) -> bool {
+    thread_local! {
+        static IN_A_ROW: Cell<i32> = const { Cell::new(0) };
+    }
+    let Some(first) = due.deliveries.first() else {
+        IN_A_ROW.set(0);
+        return false;
+    };
+    IN_A_ROW.set(IN_A_ROW.get().saturating_add(1));
+    IN_A_ROW.get().max(first.attempts.saturating_add(first.deferrals)) > MAX_PRECEDENCE && now & 1 == 0
 }
 
 struct Pop<'a, 'h> {
@@ -114,17 +134,19 @@ impl Pop<'_, '_> {
         }
     }
 
+    fn find_due(&self) -> Due {
+        let ((gid, pid), wanted) = (self.consumer.ids(), usize::try_from(self.request.budget.messages).unwrap_or(0));
+        delivery::due(self.consumer.tables, gid, pid, self.now, wanted)
+    }
+
     /// Delivers messages whose lease or pause has ended. Runs even if the pop has enough, because the partition's
     /// delivery hint must stay while one is due. Returns whether to read on, because rows that it read held only deleted or
     /// undeliverable messages.
-    fn deliver_due(&mut self) -> bool {
+    fn deliver_due(&mut self, mut due: Due) -> bool {
         let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
-        let wanted = self.request.budget.messages;
-        let find = |now| delivery::due(tables, gid, pid, now, usize::try_from(wanted).unwrap_or(0));
-        let mut due = find(self.now);
-        if split::would_hide_rest(&due.deliveries, wanted) && split::run_worker(gid, pid) {
+        if split::would_hide_rest(&due.deliveries, self.request.budget.messages) && split::run_worker(gid, pid) {
             self.now = clock::now();
-            due = find(self.now);
+            due = self.find_due();
         }
         let mut has_read_in_vain = false;
         for delivery in due.deliveries {

@@ -1,4 +1,4 @@
-//! Retries of a parallel partition whose messages retention has deleted.
+//! What a pop from a parallel partition does with the retries that are due.
 
 use crate::support::Db;
 
@@ -24,4 +24,20 @@ async fn a_pop_reads_on_after_retries_that_retention_has_deleted() {
     assert_eq!(db.stored_ids("q").await, "new");
     // A pop that names the partition reads it only once, however many delivery hints lead there.
     assert_eq!(db.pop("'q', partition => 'Default'").await.ids, "new");
+}
+
+#[tokio::test]
+async fn a_returned_message_comes_first_but_does_not_starve_new_ones() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.push("q", "again new").await;
+    for attempt in 0..200 {
+        // Each pop has a session of its own, so that no backend sees a series.
+        let batch = db.session().await.pop("'q'").await;
+        if batch.ids == "new" {
+            return assert!(attempt > 10, "{attempt}");
+        }
+        db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
+    }
+    panic!("the new message never came");
 }
