@@ -12,9 +12,13 @@ use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 
 impl History {
-    /// Returns whether the current transaction has changed the message.
+    /// Returns whether the current transaction has changed the message, or settled another one of its batch.
     pub(super) fn is_own(&self, place: &Place, offset: i64) -> bool {
-        self.session().work.holds.iter().any(|hold| hold.changes(place, offset))
+        let lease = || self.state().position(place).progress(offset).lease;
+        self.session().work.holds.iter().any(|hold| match hold {
+            Hold::Batch(held, id) => held == place && lease().is_some_and(|lease| lease.id == *id),
+            _ => hold.changes(place, offset),
+        })
     }
 
     /// Returns whether a lease lasted during the last call. For the transaction that holds it, it may last longer.

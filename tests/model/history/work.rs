@@ -25,6 +25,8 @@ pub enum Hold {
     Message(Place, i64),
     /// It has leased this message of a parallel partition, which counts towards the limits.
     Leased(Place, i64),
+    /// It has settled a message of this lease. For it, the lease of the others in that batch lasts until it ends.
+    Batch(Place, Rc<str>),
     /// It has stored messages in a queue.
     Append(Name),
     /// It has set or cancelled the timer with this queue and key.
@@ -79,6 +81,9 @@ impl History {
     /// Changes one message of a parallel partition.
     pub(super) fn write_progress(&mut self, place: &Place, offset: i64, progress: Progress) {
         self.hold(Hold::Message(place.clone(), offset));
+        if let (Some(lease), None) = (self.state().position(place).progress(offset).lease, &progress.lease) {
+            self.hold(Hold::Batch(place.clone(), lease.id));
+        }
         self.record_taken(place, offset);
         let place = place.clone();
         self.change(move |state| {
