@@ -376,6 +376,8 @@ async fn waiting_python_consumer_files_an_invalid_order_as_a_dead_letter_and_bil
     wait_until_billed(2).await;
     session.run("INSERT INTO shop_order VALUES (3, 'ada'); SELECT queen.push('orders', '{\"order\": 3}')").await;
     wait_until_billed(3).await;
+    // Later orders do not wait for the retries of the invalid one.
+    session.wait_for("SELECT dead_letters > 0 FROM queen.queues WHERE queue = 'orders'").await;
     let ended_early = consumer.try_wait().expect("the consumer's state");
     consumer.kill().expect("end the consumer");
     consumer.wait().expect("the consumer's exit status");
