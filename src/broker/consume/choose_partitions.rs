@@ -147,7 +147,9 @@ impl Search<'_> {
     fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
         let Claim { batches, revisit } = claim(consumer, &mut self.request, found_by)?;
         let has_found = !batches.is_empty();
-        self.partitions -= usize::from(has_found);
+        // A hint and a sweep can both lead to a partition, which still counts once.
+        let is_counted = || self.found.iter().any(|batch| batch.partition.pid == consumer.partition.pid);
+        self.partitions -= usize::from(has_found && self.partitions != usize::MAX && !is_counted());
         self.found.extend(batches);
         Ok((has_found, revisit))
     }
