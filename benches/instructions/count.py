@@ -57,7 +57,8 @@ class Cluster:
             script += [f"PREPARE c{n} AS {call}", *[f"EXECUTE c{n}"] * 10, "SELECT pg_backend_pid()"]
             script += [*[f"EXECUTE c{n}"] * CALLS, "SELECT pg_backend_pid()"]
         callgrind = ("valgrind", "--tool=callgrind", "--dump-before=pg_backend_pid", "--callgrind-out-file=counts")
-        self.backend(script, callgrind)
+        # The slowed clock makes up for callgrind's own slowness, which would make queen write hints and lookup rows.
+        self.backend(script, ("faketime", "-f", "+0 x0.01", *callgrind))
         self.backend(["SELECT queen.drop_queue('q')"])
         return {name: self.total(2 * n + 2) // CALLS for n, name in enumerate(calls)}
 

@@ -290,3 +290,17 @@ async fn pop_json_returns_the_payload_text_unchanged() {
         .await;
     assert_eq!(messages(&auto)[0]["leaseId"], serde_json::Value::Null);
 }
+
+#[queen_tests::on_both_engines]
+async fn a_partition_that_a_pop_reads_twice_counts_once() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"deadlines": true}"#).await;
+    db.pop("'q'").await;
+    for (id, headers) in [("a", "NULL"), ("late", r#"'{"x-deadline": "2020-01-01T00:00:00Z"}'"#), ("b", "NULL")] {
+        db.run(&format!("SELECT queen.push('q', '1', 'one', '{id}', headers => {headers})")).await;
+    }
+    // After the hint of the first partition comes a sweep, and then the hint of the second.
+    db.run("SELECT queen.pause_group('q', '__QUEUE_MODE__'); SELECT queen.resume_group('q', '__QUEUE_MODE__')").await;
+    db.push_to("q", "two", "x").await;
+    assert_eq!(db.pop("'q', batch => 9, max_partitions => 2, auto_ack => true").await.ids, "a b x");
+}

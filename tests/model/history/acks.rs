@@ -219,11 +219,17 @@ impl History {
                 outcomes.extend(ordered_acks::outcomes(state, &call));
             }
         }
-        let agrees = |(row, expected): (&Value, &AckResult)| match row.get("error") {
+        // A push with `unique_until` makes queen forget the settled messages that had its key.
+        let may_be_forgotten = |ack: &Ack, expected: &AckResult| {
+            ["settled", "started"].contains(&&*ack.key)
+                && (expected.noop || expected.error == Some("already committed"))
+        };
+        let agrees = |((row, ack), expected): ((&Value, &Ack), &AckResult)| match row.get("error") {
             None => expected.error.is_none(),
+            Some(_) if ack_result(row).error == Some("unresolvable") && may_be_forgotten(ack, expected) => true,
             Some(_) => ack_result(row) == *expected,
         };
-        let Some(outcome) = outcomes.iter().find(|outcome| rows.iter().zip(&outcome.results).all(agrees)) else {
+        let Some(outcome) = outcomes.iter().find(|one| rows.iter().zip(acks).zip(&one.results).all(agrees)) else {
             violation!("the results of acks in {place} differ from those of the model: {:?}", outcomes[0].results);
         };
         if position.floor + 1 >= state.partition(place).start && rows[0].get("settled").is_some() {
