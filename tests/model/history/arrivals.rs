@@ -48,8 +48,8 @@ impl History {
         arrivals
     }
 
-    /// Takes the pending pushes for a call that stores them before the commit.
-    pub(super) fn arrivals_before_commit(&mut self) -> Vec<Arrival> {
+    /// Takes the pending pushes for `PREPARE TRANSACTION`, which stores them before the commit.
+    fn arrivals_before_commit(&mut self) -> Vec<Arrival> {
         let pending = std::mem::take(&mut self.work().pending);
         let mut arrivals = self.arrivals(pending);
         for arrival in arrivals.iter_mut().filter(|arrival| arrival.push.unique == Some(Unique::Started)) {

@@ -121,8 +121,15 @@ impl History {
 
     pub(super) fn flush(&mut self) {
         let Some(count) = self.call("SELECT queen.flush()") else { return };
-        let arrivals = self.arrivals_before_commit();
+        let pending = std::mem::take(&mut self.work().pending);
+        let arrivals = self.arrivals(pending);
         let stored = self.store(&arrivals);
+        // The original may still be popped, so the commit decides about such a duplicate.
+        let undecided = arrivals
+            .iter()
+            .zip(&stored)
+            .filter(|(one, stored)| stored.is_none() && one.push.unique == Some(Unique::Started));
+        self.work().pending = undecided.map(|(one, _)| one.push.clone()).collect();
         ensure_same!(count.number(), stored.iter().flatten().count() as i64, "the result of flush");
     }
 
