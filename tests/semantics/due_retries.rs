@@ -41,3 +41,16 @@ async fn a_returned_message_comes_first_but_does_not_starve_new_ones() {
     }
     panic!("the new message never came");
 }
+
+#[tokio::test]
+async fn a_pop_reads_on_after_a_retry_that_a_new_delay_holds_back() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    db.push("q", "old").await;
+    db.age("q", 7200).await;
+    db.push("q", "young").await;
+    let (old, young) = (db.pop("'q'").await, db.pop("'q'").await);
+    db.run(&format!("SELECT queen.release('{}'); SELECT queen.release('{}')", young.lease, old.lease)).await;
+    db.configure("q", r#"{"delayedProcessing": 3600}"#).await;
+    assert_eq!(db.pop("'q'").await.ids, "old");
+}

@@ -140,8 +140,8 @@ impl Pop<'_, '_> {
     }
 
     /// Delivers messages whose lease or pause has ended. Runs even if the pop has enough, because the partition's
-    /// delivery hint must stay while one is due. Returns whether to read on, because rows that it read held only deleted or
-    /// undeliverable messages.
+    /// delivery hint must stay while one is due. Returns whether to read on, because rows that it read held only deleted,
+    /// delayed or undeliverable messages.
     fn deliver_due(&mut self, mut due: Due) -> bool {
         let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
         if split::would_hide_rest(&due.deliveries, self.request.budget.messages) && split::run_worker(gid, pid) {
@@ -160,7 +160,7 @@ impl Pop<'_, '_> {
             delivery::delete(tables, &delivery);
             let batches = self.batches.len();
             let rest = self.deliver_again(&delivery, if has_expired { delivery.first } else { delivery.last });
-            has_read_in_vain |= rest.first > rest.last && self.batches.len() == batches;
+            has_read_in_vain |= (rest.first > rest.last || rest.due_at > self.now) && self.batches.len() == batches;
             if rest.first <= rest.last {
                 self.has_more |= rest.due_at <= self.now;
                 delivery_hints::store_rest(self.consumer, &rest, delivery.due_at);
