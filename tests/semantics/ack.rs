@@ -296,3 +296,17 @@ async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
     let unleased = format!("SELECT {verdict} FROM queen.ack('{}', 'c') a", batch.partition_id);
     assert_eq!(db.rows(&unleased).await, "no: consumer not found");
 }
+
+#[queen_tests::on_ordered_engine]
+async fn the_delay_of_a_refused_failure_does_not_pause_the_partition() {
+    let db = Db::new().await;
+    db.push("q", "a b").await;
+    let batch = db.pop("'q', batch => 2").await;
+    db.run(&format!("SELECT queen.release('{}')", batch.lease)).await;
+    let items = serde_json::json!([
+        {"transactionId": "a", "partitionId": batch.partition_id},
+        {"transactionId": "b", "partitionId": batch.partition_id, "status": "failed", "delay": 3600},
+    ]);
+    assert_eq!(db.rows(&format!("SELECT success FROM queen.ack_batch('{items}') ORDER BY index")).await, "t\nf");
+    assert_eq!(db.pop("'q'").await.ids, "b");
+}

@@ -43,6 +43,8 @@ pub(super) fn acks(
     // A dead letter is not delivered again, so its delay would only hold up the messages after it.
     let delays = failures.clone().map(|(offset, ack)| (offset, ack.delay.filter(|_| ack.status != Status::DeadLetter)));
     let delay = delays.filter(|&(offset, _)| offset > cursor.committed).min().and_then(|(_, delay)| delay);
+    // A failure without a lease id is refused, and so is its delay.
+    let delay = delay.filter(|_| lease.is_some());
     let policy = failure::policy(consumer, cursor.failing_since, delay, now);
     let settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
     if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
