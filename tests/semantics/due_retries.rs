@@ -52,5 +52,6 @@ async fn a_pop_reads_on_after_a_retry_that_a_new_delay_holds_back() {
     let (old, young) = (db.pop("'q'").await, db.pop("'q'").await);
     db.run(&format!("SELECT queen.release('{}'); SELECT queen.release('{}')", young.lease, old.lease)).await;
     db.configure("q", r#"{"delayedProcessing": 3600}"#).await;
-    assert_eq!(db.pop("'q'").await.ids, "old");
+    // A pop that follows hints would come by a second time, because each retry has one.
+    assert_eq!(db.pop("'q', partition => 'Default'").await.ids, "old");
 }
