@@ -70,14 +70,16 @@ impl History {
         if candidates.is_empty() {
             return candidates;
         }
-        // A dead letter from before a seek hides the state of its message, so only the tables can tell.
+        // A dead letter from before a seek hides the state of its message, so only the tables can tell. What an open
+        // cancel has taken along is unconfirmed, and has no visible row in `delivery` either.
         let rows = self.session().connection.read_rows(&format!(
             "SELECT o FROM unnest(ARRAY{candidates:?}) o, queen.message_groups('{id}', o) m,
                     LATERAL (SELECT gid, pid FROM queen.subscription s JOIN queen.partition p USING (qid)
                               WHERE p.partition_id = '{id}' AND s.name = m.consumer_group) k
               WHERE m.consumer_group = '{group}'
                 AND (m.state = 'processed' OR m.state = 'dead_letter' AND (o < m.first_unsettled OR o > m.first_unsettled
-                     AND EXISTS (SELECT FROM queen.parallel_cursor c WHERE (c.gid, c.pid) = (k.gid, k.pid) AND o <= upto)
+                     AND EXISTS (SELECT FROM queen.group_position g WHERE (g.gid, g.pid) = (k.gid, k.pid) AND g.is_parallel
+                                    AND o <= g.passed AND (g.unconfirmed @> o::bigint) IS NOT TRUE)
                      AND NOT EXISTS (SELECT FROM queen.delivery d
                                       WHERE (d.gid, d.pid) = (k.gid, k.pid) AND o BETWEEN first_offset AND last_offset)))
               ORDER BY o",
