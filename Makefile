@@ -44,7 +44,7 @@ test-sdk: install ## run the tests of the published SDKs against the sidecar; ne
 up: prerequisites ## start PostgreSQL and the sidecar in the background, and print their URLs
 	scripts/up.sh
 
-shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/scale-out.md
+shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/guides/several-servers.md
 	@scripts/prerequisites.sh plproxy
 	scripts/shards.sh
 

@@ -1,4 +1,4 @@
-"""Follows docs/upgrade.md under traffic, with a standby and a sidecar, and prints how long clients waited.
+"""Follows docs/guides/upgrade.md under traffic, with a standby and a sidecar, and prints how long clients waited.
 
 OLD and NEW are folders that `make install DESTDIR=…` of the two versions has filled. Run it as root, with psycopg 3.
 """

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Adapt the thresholds to your queues. docs/sidecar.md describes the metrics.
+# Alert rules for Prometheus. Adapt the thresholds to your queues. docs/reference/sidecar.md describes the metrics.
 #
 # Every sidecar reports the same figures of the database, so the rules take the maximum over sidecars. The join with
 # queen_dlq_queue_info adds the queue options owner, runbook and severity. A queue without the option severity has the one

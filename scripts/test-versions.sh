@@ -64,7 +64,7 @@ for major in "${majors[@]}"; do
         step "PostgreSQL $major: layer $layer" run_layer "$servers/$major/bin/pg_config" "$layer"
     done
     if [ "$major" = 18 ]; then
-        # Debian's 15 will not do: see "Tested versions" in docs/operations.md.
+        # Debian's 15 will not do: see "Tested versions" in docs/guides/install.md.
         step "PostgreSQL 15: install it and the extension" install_server 15
         step "pg_upgrade from 15 to 18" scripts/test-pg-upgrade.sh "$servers/15/bin" "$servers/18/bin"
     fi

@@ -1,6 +1,6 @@
 \echo Use "CREATE EXTENSION queen_shards" to load this file. \quit
 
--- Distributes queues over several PostgreSQL servers, see docs/scale-out.md. Each server (a shard) has the extension
+-- Distributes queues over several PostgreSQL servers, see docs/guides/several-servers.md. Each server (a shard) has the extension
 -- queen and some of the queues. A router is a database without queues, in which the functions and views of queen call
 -- the shards through PL/Proxy. Both have this extension: queen_shards.set_shard makes a database a shard, and
 -- queen_shards.set_router makes a database a router.
@@ -885,7 +885,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION queen.place(text, int) IS
-'Chooses the shard of a queue that does not exist yet. Only for routers, see docs/scale-out.md.
+'Chooses the shard of a queue that does not exist yet. Only for routers, see docs/guides/several-servers.md.
 Example: SELECT queen.place(''orders'', 3);';
 REVOKE ALL ON FUNCTION queen.place(text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.place(text, int) TO queen_admin;

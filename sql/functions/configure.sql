@@ -15,7 +15,7 @@
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
---   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/sql.md lists all options with their
+--   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/reference/sql.md lists all options with their
 --            units.
 --   mode     merge or replace.
 -- Result: All options of the queue with their values, as one JSON object.

@@ -1,4 +1,4 @@
-//! Runs the consumers from README.md, docs/consumers.md and docs/exactly-once.md. They book each payment exactly once,
+//! Runs the consumers from README.md, docs/guides/consume.md and docs/guides/consume.md. They book each payment exactly once,
 //! even if they are killed. A payment that they cannot book becomes a dead letter and does not delay the next one.
 
 use queen_tests::session::{Session, WAIT_TIMEOUT};
@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-// docs/exactly-once.md contains this file.
+// docs/guides/consume.md contains this file.
 include!("book_one.rs");
 
 const README: &str = include_str!("../../README.md");
-const CONSUMERS: &str = include_str!("../../docs/consumers.md");
-const EXACTLY_ONCE: &str = include_str!("../../docs/exactly-once.md");
+const CONSUMERS: &str = include_str!("../../docs/guides/consume.md");
+const EXACTLY_ONCE: &str = include_str!("../../docs/guides/consume.md");
 
 /// Returns the document's first code block in this language that contains `word`.
 fn code_block(document: &'static str, language: &str, word: &str) -> &'static str {
@@ -27,7 +27,7 @@ fn code_block(document: &'static str, language: &str, word: &str) -> &'static st
         .expect("a code block")
 }
 
-/// Creates a database with an account of 100, the SQL function from docs/exactly-once.md, and ten payments of 1.
+/// Creates a database with an account of 100, the SQL function from docs/guides/consume.md, and ten payments of 1.
 async fn create_bank() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;

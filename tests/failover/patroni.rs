@@ -1,4 +1,4 @@
-//! Runs the commands of docs/high-availability.md with Patroni and etcd.
+//! Runs the commands of docs/guides/several-servers.md with Patroni and etcd.
 
 use queen_tests::{report_missing_program, sidecar};
 use std::process::Command;

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs the commands of docs/high-availability.md on three machines and a client, while the client pushes messages. Then
+# Runs the commands of docs/guides/several-servers.md on three machines and a client, while the client pushes messages. Then
 # switches over, and cuts the primary's machine off. Prints the longest time without a confirmed push for both.
 #   patroni.sh PG_CONFIG QUEEN
 # A machine is a set of Linux namespaces: it has its own processes, network, host name and writable copy of the files.
@@ -9,7 +9,7 @@ if [ "${1:-}" != inside ]; then
     exec timeout 300 unshare --net --mount --pid --fork --mount-proc --kill-child "$0" inside "$@"
 fi
 bin=$("$2" --bindir) share=$("$2" --sharedir) program=$3
-page=$(dirname "$0")/../../docs/high-availability.md
+page=$(dirname "$0")/../../docs/guides/several-servers.md
 page=$(sed "s/postgresql-15/postgresql-$(basename "$share")/g; s#postgresql/15#postgresql/$(basename "$share")#g" "$page")
 declare -A init
 

@@ -30,7 +30,7 @@ exec "$REAL_CARGO" --config 'profile.dev.package."*".debug=false' "$@"
 async fn the_first_example_works_as_it_is_written() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let readme = fs::read_to_string(workspace.join("crates/queen-jobs/README.md")).unwrap();
-    let page = fs::read_to_string(workspace.join("docs/jobs.md")).unwrap();
+    let page = fs::read_to_string(workspace.join("docs/guides/jobs.md")).unwrap();
     let commands = block(&readme, "## The first five minutes", "sh");
     let program = block(&readme, "## The first five minutes", "rust");
     assert_eq!(commands, block(&page, "## Workers in Rust", "sh"), "both pages have the same example");

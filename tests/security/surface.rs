@@ -83,7 +83,7 @@ async fn the_objects_of_the_extension_are_those_in_surface_txt() {
 fn docs_sql_md_lists_the_functions_of_each_role() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let surface = fs::read_to_string(folder.join("security/surface.txt")).expect("surface.txt");
-    let document = fs::read_to_string(folder.join("../docs/sql.md")).expect("docs/sql.md");
+    let document = fs::read_to_string(folder.join("../docs/reference/sql.md")).expect("docs/reference/sql.md");
     let headings: Vec<&str> =
         document.lines().filter_map(|line| line.strip_prefix("### ")).flat_map(|names| names.split(", ")).collect();
     let (_, section) = document.split_once("\n## Roles\n").expect("a section about roles");

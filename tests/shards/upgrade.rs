@@ -1,4 +1,4 @@
-//! The upgrade of shards and routers, as `docs/upgrade.md` describes it.
+//! The upgrade of shards and routers, as `docs/guides/upgrade.md` describes it.
 
 use crate::{DATABASE, Setup, queue_of, set_router};
 use queen_tests::{Cluster, SUPERUSER};

@@ -38,7 +38,7 @@ fn database_of(cluster: &Cluster, version: &str) -> String {
     database
 }
 
-/// Creates a database with a release and its frozen dump in the shared cluster, as `docs/upgrade.md` describes.
+/// Creates a database with a release and its frozen dump in the shared cluster, as `docs/guides/upgrade.md` describes.
 fn restored(release: &str) -> String {
     let database = database_of(shared_cluster(), release);
     assert_eq!(load_frozen_dump(release, &database), ["schema \"queen\" already exists"]);

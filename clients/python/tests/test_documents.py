@@ -26,7 +26,7 @@ def examples(page: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("page", "output"), [(README, ["Hello, Ada!", "Hello, Grace!"]), ("docs/jobs.md", ["to ada@example.com"])]
+    ("page", "output"), [(README, ["Hello, Ada!", "Hello, Grace!"]), ("docs/guides/jobs.md", ["to ada@example.com"])]
 )
 def test_example_programs_run(page: str, output: list[str]) -> None:
     environment = {**os.environ, "DATABASE_URL": URL, "PYTHONUNBUFFERED": "1"}
