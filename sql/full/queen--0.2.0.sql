@@ -1147,7 +1147,319 @@ BEGIN
   END LOOP;
 END $$;
 
--- functions/ack.sql
+-- functions/produce/cancel.sql
+
+-- queen.cancel: cancels a message, so that a consumer group does not process it.
+--
+-- A message that no consumer has got is not delivered. If a consumer is processing the message, queen removes the message
+-- from the consumer's lease: an acknowledgment has no effect any more, and queen.renew_leases tells the consumer to stop.
+-- Other consumer groups are not affected.
+--
+-- If a transaction has popped the message and is still open, the call returns 'running' and changes nothing: the message
+-- is delivered again if that transaction rolls back.
+--
+-- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
+--
+-- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
+--
+-- Arguments:
+--   queue           Queue name.
+--   message_id      The message_id that queen.push returned.
+--   consumer_group  Name of the consumer group. NULL means the group of consumers that do not name a group.
+-- Result: 'cancelled'  The message was waiting, scheduled, or resting after a failure, and will not be processed.
+--         'running'    A consumer is processing the message.
+--         'done'       The group has completed the message, or it is a dead letter.
+--         'unknown'    The queue has no such message, for example because retention has deleted it.
+-- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
+--         or consumer_group is NULL, and only named groups read the queue).
+-- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
+-- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
+--        cancelling it or one beside it.
+CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_cancel';
+
+COMMENT ON FUNCTION queen.cancel(text, uuid, text) IS
+'Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
+Example: SELECT queen.cancel(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
+REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
+
+-- functions/produce/cancel_timer.sql
+
+-- queen.cancel_timer: cancels a message that was scheduled for later.
+--
+-- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
+-- returns false. If the caller's transaction rolls back, the timer stays.
+--
+-- Arguments:
+--   queue           Queue name.
+--   timer_key       The timer_key of the push, or its message id if it had none.
+--   transaction_id  Cancel the message only if it has this transaction id, and not one that has replaced it.
+-- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
+-- Errors: None.
+-- Tables: queen.timer (deleted from).
+-- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
+CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_cancel_timer';
+
+COMMENT ON FUNCTION queen.cancel_timer(text, text, text) IS
+'Cancels a message that was scheduled for later. Returns false if none is scheduled with this key.
+Example: SELECT queen.cancel_timer(''reminders'', ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
+
+-- functions/produce/flush.sql
+
+-- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
+--
+-- After the call, the transaction can read its own messages, and its commit is shorter. But the partitions stay locked
+-- until the transaction ends, as after queen.push_batch.
+--
+-- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
+-- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
+-- Tables: The same as in queen.push_batch.
+-- Locks: The same as in queen.push_batch.
+CREATE FUNCTION queen.flush()
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_flush';
+
+COMMENT ON FUNCTION queen.flush() IS
+'Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
+Keeps their partitions locked until the transaction ends.
+Example: SELECT queen.flush();';
+REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
+
+-- functions/produce/push.sql
+
+-- queen.push: stores one message in a queue when the caller's transaction commits, or later.
+--
+-- If the transaction or its savepoint rolls back, the message is not stored. The session keeps its pushes in memory
+-- until the commit, so pushes, pops and acks of other sessions do not wait for an open transaction. All pushes of a
+-- transaction to one partition are stored together and in order.
+--
+-- A message is a duplicate if its partition already has a message with the same transaction id within the queue's
+-- dedupWindowSeconds. The push does not store a duplicate. If two transactions push the same transaction id at the same
+-- time, the duplicate is found only at commit. queen then drops the duplicate without an error, and counts it in the
+-- column duplicates_dropped of the view queen.queues. With unique_until => 'started', queen always decides at commit: if
+-- a consumer has got the other message by then, queen stores this one, although the call has returned 'duplicate'.
+--
+-- The first push to a queue or partition creates this queue or partition.
+--
+-- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
+-- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
+-- duplicates. Until then, queen.cancel_timer can cancel it. Without timer_key, a repeated push returns the id of the
+-- first message, with the status 'duplicate', unless it asks for an earlier time.
+--
+-- Arguments:
+--   queue           Queue name: 1 to 255 characters, not blank, no control characters.
+--   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
+--                   order of keys; use queen.push_batch to keep the payload byte for byte.
+--   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
+--                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
+--                   option parallel.
+--   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
+--   trace_id        An id that consumers get unchanged.
+--   headers         A JSON object that consumers get unchanged.
+--   delay           Store the message this long after the call, at most queen.timer_horizon_days. Zero or a negative
+--                   delay means as soon as possible after the commit.
+--   deliver_at      Store the message at this time. Only one of delay and deliver_at can be given.
+--   timer_key       Name of the timer, 1 to 512 bytes. If the queue has a timer with this key, the call replaces its
+--                   message. Requires delay or deliver_at. NULL means the message id.
+--   unique_until    Until when another message with this transaction id is a duplicate, instead of dedupWindowSeconds:
+--                   'settled' (until all consumer groups have completed the message, or it is a dead letter) or
+--                   'started' (until a consumer has got it). NULL means dedupWindowSeconds. Groups that have only popped
+--                   from other, named partitions do not count.
+-- Result: One row. partition_id and offset are NULL, because queen assigns them later. For a duplicate, the row
+--         describes the message that is already stored.
+-- Errors: QN001 (invalid name or timer_key); QN002 (payload is NULL, or headers are not an object); QN003 (payload
+--         larger than queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN009, QN010 (the
+--         queue is encrypted and there is no valid encryption key); QN030 (the time is too far away); 22007 (the queue
+--         has deadlines, and the header x-deadline is not a timestamp); 22023 (delay and deliver_at, or timer_key
+--         without them). After an error, no message is stored.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
+--         commit); with delay or deliver_at only queen.timer.
+-- Locks: None before the commit. During the commit, the rows of the partitions, in ascending order. With timer_key, the
+--        row of the timer, until the transaction ends. With unique_until => 'started', a duplicate keeps the consumers of
+--        its partition waiting during the commit, because they would otherwise miss the changes of this transaction.
+CREATE FUNCTION queen.push(
+    queue text,
+    payload jsonb,
+    partition text DEFAULT 'Default',
+    transaction_id text DEFAULT NULL,
+    trace_id uuid DEFAULT NULL,
+    headers jsonb DEFAULT NULL,
+    delay interval DEFAULT NULL,
+    deliver_at timestamptz DEFAULT NULL,
+    timer_key text DEFAULT NULL,
+    unique_until text DEFAULT NULL
+)
+    RETURNS queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10
+    AS 'MODULE_PATHNAME', 'queen_push';
+
+COMMENT ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) IS
+'Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
+Needs no setup: the first push creates the queue and the partition.
+Example: SELECT * FROM queen.push(''orders'', ''{"id": 1}'', partition => ''customer-7'', transaction_id => ''order-1'');
+Example: SELECT * FROM queen.push(''reminders'', ''{"invoice": 7}'', delay => ''14 days'', timer_key => ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
+
+-- functions/produce/push_batch.sql
+
+-- queen.push_batch: stores messages from a JSON array immediately instead of at commit.
+--
+-- The result has the offsets of the messages, and the function keeps payloads byte for byte. The partitions stay locked
+-- until the transaction ends, so call this function in autocommit mode or just before the commit. Each call locks its
+-- partitions in the same global order, so two calls of this function cannot deadlock.
+--
+-- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
+--
+-- Arguments:
+--   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
+--          required. Unknown keys are ignored.
+-- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
+--         partition and offset of the stored message.
+-- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
+--         queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN008 (items is not an array of
+--         such objects); QN009, QN010 (the queue is encrypted and there is no valid encryption key); 22P02 (traceId is
+--         not a UUID). After an error, no message is stored.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
+-- Locks: The rows of the partitions, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.push_batch(items json)
+    RETURNS SETOF queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_push_batch';
+
+COMMENT ON FUNCTION queen.push_batch(json) IS
+'Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
+Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
+Example: SELECT * FROM queen.push_batch(''[{"queue": "orders", "payload": {"id": 1}}]'');';
+REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
+
+-- functions/produce/push_many.sql
+
+-- queen.push_many: stores several messages in one partition when the caller's transaction commits.
+--
+-- The call has the same effect as one queen.push for each payload.
+--
+-- Arguments:
+--   queue            Queue name: 1 to 255 characters, not blank, no control characters.
+--   payloads         The messages, in order: an array with one dimension and no NULL element.
+--   partition        The partition in which all messages are stored.
+--   transaction_ids  Ids for finding duplicates, one for each payload. If the array or an element is NULL, the message
+--                    id is used.
+-- Result: One row for each payload, in order, as in queen.push.
+-- Errors: The same as in queen.push; 22023 (the arrays have different lengths).
+-- Tables: The same as in queen.push.
+-- Locks: The same as in queen.push.
+CREATE FUNCTION queen.push_many(
+    queue text,
+    payloads jsonb[],
+    partition text DEFAULT 'Default',
+    transaction_ids text[] DEFAULT NULL
+)
+    RETURNS SETOF queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_push_many';
+
+COMMENT ON FUNCTION queen.push_many(text, jsonb[], text, text[]) IS
+'Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
+Example: SELECT * FROM queen.push_many(''orders'', ARRAY[''{"id": 1}'', ''{"id": 2}'']::jsonb[]);';
+REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
+
+-- functions/produce/run_timers.sql
+
+-- queen.run_timers: stores the scheduled messages whose time has come, in short transactions.
+--
+-- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work.
+-- queen.wait does it if no background worker runs. Call the function in a loop only if you use none of them. Any number
+-- of sessions can call it: each message is stored exactly once, even if a call is interrupted. The function does nothing
+-- if queen.fire_timers is off.
+--
+-- Arguments:
+--   max_ms       Return after this many milliseconds, or earlier if no message is due.
+--   all_tenants  If true, store the messages of all tenants instead of those of the session's tenant. Only for roles
+--                that may set queen.tenant.
+--   result       Output only. The value that you pass is ignored.
+-- Result: result is {"nextMs": milliseconds until the next call is useful}. 0 means that more messages are due now.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
+--         without the right to set queen.tenant).
+-- Tables: queen.timer (read, updated, deleted from); the tables of queen.push_batch.
+-- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
+--        waits at most 50 ms for a partition, and then tries again later.
+CREATE PROCEDURE queen.run_timers(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_timers';
+
+COMMENT ON PROCEDURE queen.run_timers(int, boolean, jsonb) IS
+'Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
+Example: CALL queen.run_timers();';
+REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
+
+-- functions/produce/timer.sql
+
+-- queen.timer: returns a message that is scheduled for later, with its payload.
+--
+-- The view queen.timers lists scheduled messages without their payloads.
+--
+-- Arguments:
+--   queue      Queue name.
+--   timer_key  The timer_key of the push, or its message id if it had none.
+--   redacted   If true, redact the message as queen.messages does.
+-- Result: The message, with the status scheduled. created_at is the time at which it will be stored. partition_id,
+--         offset and segment_offset are NULL. The whole row is NULL if no message is scheduled with this key.
+-- Errors: None.
+-- Tables: queen.timer, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
+    RETURNS queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_timer';
+
+COMMENT ON FUNCTION queen.timer(text, text, boolean) IS
+'Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
+Example: SELECT payload FROM queen.timer(''reminders'', ''invoice-7'');';
+REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
+
+-- functions/produce/transaction.sql
+
+-- queen.transaction: pushes and acknowledges messages in one call. Either all operations succeed, or none has an
+-- effect.
+--
+-- The function is for programs that use JSON, and that process messages of one queue and push the results to another
+-- queue exactly once. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
+--
+-- If an operation fails, the call undoes all its operations and returns success false. A failed operation raises no
+-- error, so the caller's transaction can continue. An operation also fails if it pushes a transaction id that the
+-- partition already has.
+--
+-- Arguments:
+--   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
+--               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
+--               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
+--               a list timers, with operations as in queen.timers_json.
+-- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
+--         reason and error describe the cause.
+-- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
+--         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+-- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
+-- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
+--        ascending order, until the transaction ends.
+CREATE FUNCTION queen.transaction(operations json)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_transaction';
+
+COMMENT ON FUNCTION queen.transaction(json) IS
+'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+Requires both roles, queen_producer and queen_consumer.
+Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
+REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
+
+-- functions/consume/ack.sql
 
 -- queen.ack: reports that one message was processed, or that it failed.
 --
@@ -1203,7 +1515,7 @@ Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
          queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
 REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
 
--- functions/ack_batch.sql
+-- functions/consume/ack_batch.sql
 
 -- queen.ack_batch: acknowledges several messages.
 --
@@ -1232,31 +1544,7 @@ COMMENT ON FUNCTION queen.ack_batch(json, text) IS
 Example: SELECT * FROM queen.ack_batch(''[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 
--- functions/ack_batch_json.sql
-
--- queen.ack_batch_json: does the same as queen.ack_batch, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
---
--- Arguments:
---   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
---   consumer_group   The same as in queen.ack_batch.
--- Result: A JSON array with one object for each acknowledgment, as the Queen MQ API defines it. If a conflating group
---         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
---         number of skipped messages.
--- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
--- Tables: The same as in queen.ack_batch.
--- Locks: The same as in queen.ack_batch.
-CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
-
-COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
-'ack_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
-
--- functions/ack_lease.sql
+-- functions/consume/ack_lease.sql
 
 -- queen.ack_lease: completes all messages of a lease.
 --
@@ -1278,379 +1566,424 @@ COMMENT ON FUNCTION queen.ack_lease(uuid) IS
 Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop(''orders'', ''billing'', batch => 10)) p;';
 REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 
--- functions/ack_many_json.sql
+-- functions/consume/nack.sql
 
--- queen.ack_many_json: applies the acknowledgments of several HTTP requests in one call. Made for the sidecar, queen's
--- HTTP server.
+-- queen.nack: reports that a consumer could not process a message.
 --
--- With this function, many clients of the sidecar share one commit. The requests are applied in order, each like a call
--- of queen.ack_batch_json. A failed message affects only messages of its own request. An SQL error undoes all requests,
--- so the sidecar then sends each request separately.
+-- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
+-- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
+-- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
+-- So process a batch in order, and complete the earlier messages before the call.
 --
--- Arguments:
---   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
---             queen.ack_batch_json. A consumerGroup that is missing, null or empty means __QUEUE_MODE__. Missing or
---             null acknowledgments are an empty list.
--- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
--- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
--- Tables: The same as in queen.ack_batch.
--- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
---        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
---        order, so such calls cannot deadlock.
-CREATE FUNCTION queen.ack_many_json(requests text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
-    AS 'MODULE_PATHNAME', 'queen_ack_many_json';
-
-COMMENT ON FUNCTION queen.ack_many_json(text) IS
-'Applies the acknowledgments of several HTTP requests in one call, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.ack_many_json(''[{"consumerGroup": "billing", "acknowledgments": []}]'');';
-REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
-
--- functions/actor.sql
-
--- queen.actor: returns the name that the audit log records for this session.
---
--- The name is the setting queen.actor or, if this setting is empty, the login of the session, even after SET ROLE. Only
--- superusers and queen_sidecar may set queen.actor. The function is written in C, because calling it loads the library,
--- and PostgreSQL checks only then whether the session may set queen.actor.
---
--- Result: The name for the audit log.
--- Errors: 42501 (the session has set queen.actor without the right to do so).
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.actor()
-    RETURNS text
-    LANGUAGE c STABLE PARALLEL RESTRICTED
-    AS 'MODULE_PATHNAME', 'queen_actor';
-
-COMMENT ON FUNCTION queen.actor() IS
-'Returns the name that the audit log records for this session: the setting queen.actor or the login.
-Example: SELECT queen.actor();';
-REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
-
--- functions/added_columns.sql
-
--- queen.added_columns: reports the columns that an administrator has added to the tables of the extension. Internal:
--- queen.verify and queen.status call this function.
---
--- A dump contains the values of such a column, but not its definition, so the restore fails to load the table. The
--- library reads columns by position, and an added column takes the position that a later version may need.
---
--- Result: One row for each column. problem ends with the statement that removes it.
--- Tables: None. The function reads PostgreSQL's catalog.
--- Locks: None.
-CREATE FUNCTION queen.added_columns()
-    RETURNS TABLE (table_name text, problem text)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 1
-    AS 'MODULE_PATHNAME', 'queen_added_columns';
-
-COMMENT ON FUNCTION queen.added_columns() IS
-'Part of verify and status: reports the columns that an administrator has added to the tables of the extension.
-Example: SELECT * FROM queen.added_columns();';
-REVOKE ALL ON FUNCTION queen.added_columns() FROM PUBLIC;
-
--- functions/background_problems.sql
-
--- queen.background_problems: returns what keeps background work from running. Internal: queen.status calls this function.
---
--- Result: One row for each problem. kind is held_back or no_worker_slot, and problem gives the cause and the remedy.
--- Tables: Those of queen.hold_reason.
--- Locks: None.
-CREATE FUNCTION queen.background_problems()
-    RETURNS TABLE (kind text, problem text)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
-    AS 'MODULE_PATHNAME', 'queen_background_problems';
-
-COMMENT ON FUNCTION queen.background_problems() IS
-'Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
-Example: SELECT * FROM queen.background_problems();';
-REVOKE ALL ON FUNCTION queen.background_problems() FROM PUBLIC;
-
--- functions/begin_background_work.sql
-
--- queen.begin_background_work: returns whether background work may run in this transaction. Internal: queen.record_counts
--- calls this function.
---
--- Result: false during a restore, and on a logical subscriber.
--- Tables: Those of queen.hold_reason.
--- Locks: After true, a restore waits until the transaction ends.
-CREATE FUNCTION queen.begin_background_work()
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_begin_background_work';
-
-COMMENT ON FUNCTION queen.begin_background_work() IS
-'Part of record_counts: returns whether background work may run in this transaction.
-Example: SELECT queen.begin_background_work();';
-REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
-
--- functions/cancel.sql
-
--- queen.cancel: cancels a message, so that a consumer group does not process it.
---
--- A message that no consumer has got is not delivered. If a consumer is processing the message, queen removes the message
--- from the consumer's lease: an acknowledgment has no effect any more, and queen.renew_leases tells the consumer to stop.
--- Other consumer groups are not affected.
---
--- If a transaction has popped the message and is still open, the call returns 'running' and changes nothing: the message
--- is delivered again if that transaction rolls back.
---
--- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
---
--- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
+-- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
 --
 -- Arguments:
---   queue           Queue name.
---   message_id      The message_id that queen.push returned.
---   consumer_group  Name of the consumer group. NULL means the group of consumers that do not name a group.
--- Result: 'cancelled'  The message was waiting, scheduled, or resting after a failure, and will not be processed.
---         'running'    A consumer is processing the message.
---         'done'       The group has completed the message, or it is a dead letter.
---         'unknown'    The queue has no such message, for example because retention has deleted it.
--- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
---         or consumer_group is NULL, and only named groups read the queue).
--- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
--- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
---        cancelling it or one beside it.
-CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_cancel';
+--   lease_id        The lease_id that queen.pop returned.
+--   transaction_id  Transaction id of the message that failed.
+--   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   status          failed, retry or dlq, as in queen.ack.
+--   reason          A short word for the cause of the failure, which the dead letter will contain.
+--   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
+--                   failure is counted. In an ordered partition, later messages wait, too. NULL means that the queue's
+--                   options decide. The status dlq ignores the delay.
+-- Result: One row. success is false if the lease has ended or expired.
+-- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
+--         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
+--         segment); QN012 (unknown segment format).
+-- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
+--         queen.delivery, queen.ready, queen.dead_letter_record (written).
+-- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.nack(
+    lease_id uuid,
+    transaction_id text,
+    error text DEFAULT NULL,
+    status text DEFAULT 'failed',
+    reason text DEFAULT NULL,
+    delay interval DEFAULT NULL
+)
+    RETURNS queen.ack_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_nack';
 
-COMMENT ON FUNCTION queen.cancel(text, uuid, text) IS
-'Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
-Example: SELECT queen.cancel(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
-REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
+COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
+'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+With a delay, queen delivers it again after that time, whatever retryLimit is.
+In an ordered partition, first acknowledge the messages before the failed one.
+Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
+REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
 
--- functions/cancel_timer.sql
+-- functions/consume/next.sql
 
--- queen.cancel_timer: cancels a message that was scheduled for later.
+-- queen.next: completes the messages of a lease, waits for new messages, and delivers them, in one call.
 --
--- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
--- returns false. If the caller's transaction rolls back, the timer stays.
+-- A consumer needs only this procedure: it passes the lease that it has received from the previous call. The messages of
+-- this lease are completed in the transaction that delivers the next messages. Before the next call, report failed
+-- messages with queen.nack; the next call then completes the others. In an ordered partition, a failure ends the lease, so
+-- first complete the messages before the failed one with queen.ack.
+--
+-- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
+-- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
+-- per message than a pop for each message.
 --
 -- Arguments:
---   queue           Queue name.
---   timer_key       The timer_key of the push, or its message id if it had none.
---   transaction_id  Cancel the message only if it has this transaction id, and not one that has replaced it.
--- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
--- Errors: None.
--- Tables: queen.timer (deleted from).
--- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
-CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_cancel_timer';
-
-COMMENT ON FUNCTION queen.cancel_timer(text, text, text) IS
-'Cancels a message that was scheduled for later. Returns false if none is scheduled with this key.
-Example: SELECT queen.cancel_timer(''reminders'', ''invoice-7'');';
-REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
-
--- functions/compatibility.sql
-
--- queen.compatibility: returns the earlier release whose behaviour this database has.
---
--- Result: '0.0.1', or NULL for the current behaviour.
--- Errors: None.
--- Tables: queen.compatible_release (read).
--- Locks: None.
-CREATE FUNCTION queen.compatibility()
-    RETURNS text
-    LANGUAGE c STABLE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_compatibility';
-
-COMMENT ON FUNCTION queen.compatibility() IS
-'Returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
-Example: SELECT queen.compatibility();';
-REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
-
--- functions/compatibility_changed.sql
-
--- queen.compatibility_changed: makes all sessions read queen.compatible_release again after the commit. Internal: only
--- the trigger of that table calls this function.
---
--- The trigger also fires for a row that a restore or logical replication brings.
---
--- Errors: None.
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.compatibility_changed()
-    RETURNS trigger
+--   queue           The same as in queen.pop.
+--   consumer_group  The same as in queen.pop.
+--   lease_id        The lease whose messages to complete, or NULL.
+--   messages        Only returns the result; the value that you pass is ignored.
+--   completed       Only returns the result; the value that you pass is ignored.
+--   batch           Return at most this many messages, over all partitions; at least 1.
+--   lease_seconds   The same as in queen.pop.
+--   timeout_ms      Wait at most this many milliseconds for a message.
+--   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
+--                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
+-- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
+--         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,
+--         headers, created_at, delivery_attempt and failures, as in type queen.message. completed is the number of
+--         messages that the call has completed: 0 if the lease had ended or expired, and NULL without a lease.
+-- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
+--         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
+-- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
+-- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
+CREATE PROCEDURE queen.next(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    INOUT lease_id uuid DEFAULT NULL,
+    INOUT messages json DEFAULT NULL,
+    INOUT completed bigint DEFAULT NULL,
+    batch int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    timeout_ms int DEFAULT 30000,
+    gather_ms int DEFAULT NULL
+)
     LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_compatibility_changed';
+    AS 'MODULE_PATHNAME', 'queen_next';
 
-COMMENT ON FUNCTION queen.compatibility_changed() IS
-'Part of the table compatible_release: tells all sessions that it has changed.
-Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger';
-REVOKE ALL ON FUNCTION queen.compatibility_changed() FROM PUBLIC;
+COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
+'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
+Not allowed inside a transaction block.
+Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
+REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
 
-CREATE TRIGGER compatibility_changed AFTER INSERT OR UPDATE OR DELETE ON queen.compatible_release
-    FOR EACH ROW EXECUTE FUNCTION queen.compatibility_changed();
-ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed;
+-- functions/consume/pop.sql
 
--- functions/configure.sql
-
--- queen.configure: creates a queue, or changes its options.
+-- queen.pop: delivers messages of a queue to a consumer group, under a lease.
 --
--- With mode merge, options that the call does not name keep their value. With mode replace, options that the call does
--- not name get their default value. An option that is set to null gets its default value in both modes.
+-- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
+-- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
+-- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
 --
--- You need not configure a queue before you use it: the first push creates the queue with the same defaults, except
--- that leaseTime is 60 seconds instead of 300.
+-- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
+-- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
 --
--- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
--- refused until there is a key.
+-- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
+-- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
+-- it from its start. The group __QUEUE_MODE__ always starts with the oldest message.
 --
--- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
--- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
--- it may not change governance options of an existing queue, nor set deadLetterEffect.
+-- A pop without partition creates the queue if it does not exist. A pop with partition creates neither queue nor
+-- partition, but subscribes the group.
 --
--- Arguments:
---   queue    Queue name: 1 to 255 characters, not blank, no control characters.
---   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/sql.md lists all options with their
---            units.
---   mode     merge or replace.
--- Result: All options of the queue with their values, as one JSON object.
--- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
---         (unknown mode); 42501 (queen_sidecar changes a governance option).
--- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
---         retention).
--- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
-CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_configure';
-
-COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
-'Creates a queue or changes its options. Returns all options with their values.
-With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
-Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
-dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
-Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
-REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
-
--- functions/configure_json.sql
-
--- queen.configure_json: does the same as queen.configure, but takes and returns JSON text, and uses the defaults of the
--- Queen MQ API. For the sidecar, queen's HTTP server.
+-- If the transaction rolls back, the pop has no effect, and the delivery does not count towards retryLimit or
+-- maxDeliveries. If you process messages in the transaction of the pop, do the work in a savepoint, and call queen.nack
+-- if it fails. The lease cannot expire during the transaction of the pop.
 --
 -- Arguments:
---   queue    Queue name: 1 to 255 characters, not blank, no control characters.
---   options  The options to set: a JSON object such as {"leaseTime": 120}.
---   mode     merge or replace.
--- Result: All options of the queue with their values, as one JSON object.
--- Errors: The same as in queen.configure.
--- Tables: The same as in queen.configure.
--- Locks: The same as in queen.configure.
-CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_configure_json';
+--   queue              Queue name: 1 to 255 characters, not blank, no control characters.
+--   consumer_group     Name of the consumer group. Each group receives every message. __QUEUE_MODE__ means the group of
+--                      consumers that do not name a group.
+--   batch              Return at most this many messages, over all partitions; at least 1.
+--   partition          Read only this partition. NULL means any partition with messages.
+--   max_partitions     Read at most this many partitions. 0 or less means no limit.
+--   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
+--   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
+--                      the messages are lost.
+--   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
+--                      by default.
+--   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false
+--                      avoids the conversion of payloads to jsonb, which is about half the cost of a large pop.
+--   conflation         If true, and this call subscribes the group, the group conflates: it gets only the newest
+--                      message of each partition, and completing that message completes all messages before it. A group
+--                      can never change between conflating and not conflating. Conflation is not allowed for
+--                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
+--                      subscribed.
+-- Result: The messages, partition by partition. No rows if no message can be delivered now.
+-- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
+--         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
+--         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
+--         partition skips the damaged partition for a minute, with a WARNING).
+-- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
+-- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
+--        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
+--        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
+--        return no messages of this queue until the transaction ends.
+CREATE FUNCTION queen.pop(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    partition text DEFAULT NULL,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    conflation boolean DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop';
 
-COMMENT ON FUNCTION queen.configure_json(text, text, text) IS
-'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.configure_json(''orders'', ''{"leaseTime": 120}'');';
-REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
+COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
+'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
+A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
+A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
+Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
+REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
 
--- functions/current_tenant.sql
+-- functions/consume/pop_matching.sql
 
--- queen.current_tenant: returns the tenant of this session.
+-- queen.pop_matching: delivers messages of all queues of a namespace or task to a consumer group.
 --
--- Sessions see only the queues of their tenant. Use this function instead of current_setting(), because calling it
--- loads the library, and PostgreSQL checks only then whether the session may set queen.tenant.
---
--- Result: The setting queen.tenant, or 00000000-0000-0000-0000-000000000001 if it is empty.
--- Errors: 22P02 (the setting is not a UUID).
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.current_tenant()
-    RETURNS uuid
-    LANGUAGE c STABLE PARALLEL SAFE
-    AS 'MODULE_PATHNAME', 'queen_current_tenant';
-
-COMMENT ON FUNCTION queen.current_tenant() IS
-'Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
-Example: SELECT queen.current_tenant();';
-REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
-
--- functions/decode_segment.sql
-
--- queen.decode_segment: decodes one stored segment (a compressed group of messages), for inspection and repair.
---
--- The table queen.segment contains the segments. The function checks the format version, the tables and the checksum
--- before it returns messages. Only queen_admin may call this function, because forged bytes could make it use a lot of
--- memory.
---
--- Arguments:
---   segment  The bytes of the segment.
--- Result: The messages in the segment, in order. If segment is NULL, there are no rows.
--- Errors: QN011 (damaged segment; the error names the place); QN012 (unknown segment format); 22023 (the uncompressed
---         size exceeds queen.max_payload_bytes plus 32 MiB, but queen never writes such a segment).
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.decode_segment(segment bytea)
-    RETURNS SETOF queen.frame
-    LANGUAGE c IMMUTABLE STRICT PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_decode_segment';
-
-COMMENT ON FUNCTION queen.decode_segment(bytea) IS
-'Decodes the bytes of one stored segment. A damaged segment raises an error that names the place of the damage.
-Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables';
-REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
-
--- functions/delete_traces.sql
-
--- queen.delete_traces: deletes old trace events, which consumers wrote with queen.record_trace.
---
--- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
--- example from cron.
+-- The function works like queen.pop, but delivers messages of all queues whose options namespace and task have the
+-- given values, including queues that are created later.
 --
 -- Arguments:
---   older_than  Minimum age of the trace events that are deleted.
--- Result: The number of deleted trace events.
--- Errors: 22023 (older_than is NULL).
--- Tables: queen.trace, queen.trace_name (deleted from).
--- Locks: The deleted rows, until the transaction ends.
-CREATE FUNCTION queen.delete_traces(older_than interval)
+--   namespace          Read only queues whose option namespace has exactly this value.
+--   task               Read only queues whose option task has exactly this value. Pass namespace, task or both.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   jsonb_payload      The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+-- Result: The same as in queen.pop.
+-- Errors: The same as in queen.pop; 22023 (neither namespace nor task). If a partition has a damaged segment, pops skip
+--         this partition for a minute, and raise a WARNING.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_matching(
+    namespace text DEFAULT NULL,
+    task text DEFAULT NULL,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    conflation boolean DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_matching';
+
+COMMENT ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) IS
+'Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
+Example: SELECT * FROM queen.pop_matching(namespace => ''shop'', consumer_group => ''audit'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/consume/process_once.sql
+
+-- queen.process_once: returns whether a consumer processes a message for the first time.
+--
+-- The call stores an entry that the consumer has processed the message. If the caller's transaction rolls back, the
+-- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
+-- the first. The second call returns false if the first transaction commits, and true if the first transaction rolls
+-- back. In a REPEATABLE READ or SERIALIZABLE transaction, the second call may fail with a serialization error instead,
+-- and the caller must try again.
+--
+-- Arguments:
+--   consumer    Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
+--   message_id  An id that stays the same when the message is delivered again. For a replayed message, pass its header
+--               x-causation-id.
+-- Result: true for the first call, false for later calls. Maintenance deletes the entry after
+--         queen.processed_message_days days.
+-- Errors: QN001 (invalid consumer name); 22023 (message_id is NULL).
+-- Tables: queen.processed_message (inserted into).
+-- Locks: The entry for this consumer and message, until the transaction ends.
+CREATE FUNCTION queen.process_once(consumer text, message_id uuid)
+    RETURNS boolean
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+#variable_conflict use_variable
+BEGIN
+    IF btrim(coalesce(consumer, '')) = '' OR length(consumer) > 255 OR consumer ~ '[[:cntrl:]]' THEN
+        RAISE EXCEPTION 'the consumer name must have 1 to 255 characters, not be blank and have no control characters'
+              USING ERRCODE = 'QN001';
+    END IF;
+    IF message_id IS NULL THEN
+        RAISE EXCEPTION 'message_id must not be NULL' USING ERRCODE = '22023';
+    END IF;
+    INSERT INTO queen.processed_message AS m (tenant, consumer, message_id)
+    VALUES (queen.current_tenant(), consumer, message_id)
+        ON CONFLICT DO NOTHING;
+    RETURN FOUND;
+END
+$$;
+
+COMMENT ON FUNCTION queen.process_once(text, uuid) IS
+'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
+Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
+
+-- functions/consume/release.sql
+
+-- queen.release: ends a lease before it expires. Call this function when a consumer stops.
+--
+-- Messages of the lease that are not acknowledged can be delivered again at once. Releasing does not count as a
+-- failure.
+--
+-- Arguments:
+--   lease_id  The lease_id that queen.pop returned.
+-- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.release(lease_id uuid)
     RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_delete_traces';
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_release';
 
-COMMENT ON FUNCTION queen.delete_traces(interval) IS
-'Deletes trace events that are older than the interval. Returns their number.
-Example: SELECT queen.delete_traces(interval ''30 days'');';
-REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
+COMMENT ON FUNCTION queen.release(uuid) IS
+'Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
+Example: SELECT queen.release(lease_id) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
+REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 
--- functions/depth.sql
+-- functions/consume/renew_lease.sql
 
--- queen.depth: counts the messages of a queue by state. The views queues and consumer_groups use this function.
+-- queen.renew_lease: extends a lease.
 --
--- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
--- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+-- After the call, the lease lasts for at least the given number of seconds in all its partitions. The call never
+-- shortens a lease.
 --
 -- Arguments:
---   of_qid  Internal id of the queue.
---   of_gid  Internal id of the consumer group. NULL counts for the queue as a whole: in each partition, the function
---           uses the slowest named group. If no named group reads the partition, the function uses __QUEUE_MODE__, the
---           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
--- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
--- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
--- Locks: None.
-CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
-                            OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
-                            OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
-                            OUT leased_partitions bigint, OUT settled bigint)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_depth';
+--   lease_id  The lease_id that queen.pop returned.
+--   seconds   Number of seconds for which the lease must last from now on, 1 to 604800.
+-- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
+--         time. NULL if the lease has ended or expired.
+-- Errors: 22023 (seconds is out of range).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
+    RETURNS timestamptz
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_renew_lease';
 
-COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
-'Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
-Example: SELECT pending FROM queen.depth(1, NULL);';
-REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
+COMMENT ON FUNCTION queen.renew_lease(uuid, int) IS
+'Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
+Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
+REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 
--- functions/depths.sql
+-- functions/consume/renew_leases.sql
+
+-- queen.renew_leases: extends leases, and returns the messages that they still contain.
+--
+-- Extends each lease like queen.renew_lease. A consumer that processes several messages at once should stop processing a
+-- message that the result does not contain, because queen.cancel has cancelled it, or its lease has ended.
+--
+-- If another transaction is acknowledging messages of a parallel partition, the call does not wait for that transaction,
+-- and does not extend the lease of these messages. No other consumer gets them while the transaction is open.
+--
+-- Arguments:
+--   lease_ids  The lease ids that queen.pop returned.
+--   seconds    Number of seconds for which the leases must last from now on, 1 to 604800.
+-- Result: One row for consecutive messages of a lease, with the offsets of the first and the last one. No row if the lease
+--         has ended or expired.
+-- Errors: 22023 (seconds is out of range).
+-- Tables: queen.cursor, queen.delivery, queen.ready (written).
+-- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
+CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
+    RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_renew_leases';
+
+COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
+'Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
+Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
+REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
+
+-- functions/consume/wait.sql
+
+-- queen.wait: sleeps until a consumer group may find a message in a queue.
+--
+-- The procedure does not reserve messages. Call queen.pop next, which returns no message if another consumer was
+-- faster. Unlike a function, a procedure holds no snapshot while it sleeps, so vacuum can remove dead rows. If the
+-- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
+-- call checks for messages periodically.
+--
+-- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
+-- it gets those since the first wait.
+--
+-- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
+-- queen.run_timers does.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group.
+--   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
+--   ready           Only returns the result; the value that you pass is ignored.
+-- Result: ready is true if there may be a message, and false after the timeout.
+-- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
+--         negative).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
+-- Locks: None while it sleeps.
+CREATE PROCEDURE queen.wait(
+    queue text,
+    consumer_group text,
+    timeout_ms int,
+    INOUT ready boolean DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait';
+
+COMMENT ON PROCEDURE queen.wait(text, text, int, boolean) IS
+'Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
+Not allowed inside a transaction block.
+Example: CALL queen.wait(''orders'', ''billing'', 5000);';
+REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
+
+-- functions/consume/wait_any.sql
+
+-- queen.wait_any: sleeps until a consumer group may find a message in any of several queues.
+--
+-- With this procedure, a worker of several queues needs only one waiting connection. In all other respects, the procedure
+-- works like queen.wait.
+--
+-- Arguments:
+--   queues          Names of the queues, at least one. They need not exist yet.
+--   consumer_group  Name of the consumer group, the same in all queues.
+--   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
+--   ready           Only returns the result; the value that you pass is ignored.
+-- Result: ready has the names of the queues in which there may be a message, in the order of queues. ready is empty after
+--         the timeout.
+-- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
+--         negative, or queues is NULL, is empty or contains NULL).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
+--         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
+-- Locks: None while it sleeps.
+CREATE PROCEDURE queen.wait_any(
+    queues text[],
+    consumer_group text,
+    timeout_ms int,
+    INOUT ready text[] DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait_any';
+
+COMMENT ON PROCEDURE queen.wait_any(text[], text, int, text[]) IS
+'Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
+Returns the names of the queues. Not allowed inside a transaction block.
+Example: CALL queen.wait_any(''{orders,refunds}'', ''billing'', 5000);';
+REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
+
+-- functions/inspect/depths.sql
 
 -- queen.depths: counts the messages of all queues and consumer groups by state.
 --
@@ -1676,7 +2009,740 @@ COMMENT ON FUNCTION queen.depths() IS
 Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;';
 REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 
--- functions/dlq.sql
+-- functions/inspect/find_messages.sql
+
+-- queen.find_messages: finds stored messages by their transaction id or message id, in all partitions.
+--
+-- Arguments:
+--   id        Transaction id or message id.
+--   queue     Search only this queue.
+--   max_rows  Return at most this many messages, the newest ones.
+--   max_ms    Stop after this many milliseconds.
+-- Result: partition_ids and offsets of the messages, for queen.messages_at. complete is false if the time was not enough for
+--         all partitions.
+-- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.find_messages(
+    id text,
+    queue text DEFAULT NULL,
+    max_rows int DEFAULT 20,
+    max_ms int DEFAULT 2000,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT complete boolean
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_find_messages';
+
+COMMENT ON FUNCTION queen.find_messages(text, text, int, int) IS
+'Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
+Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
+REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
+
+-- functions/inspect/message.sql
+
+-- queen.message: returns one stored message by its transaction id.
+--
+-- If several messages have this transaction id, the function returns the newest message.
+--
+-- Arguments:
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+--   jsonb_payload   If false, the column payload is NULL. payload_text always has the payload.
+--   redacted        If true, redact the message as queen.messages does.
+-- Result: The message, as in queen.messages. NULL if the message does not exist.
+-- Errors: QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.transaction_id, queen.subscription,
+--         queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.message(partition_id uuid, transaction_id text, jsonb_payload boolean DEFAULT true,
+                              redacted boolean DEFAULT false)
+    RETURNS queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_message';
+
+COMMENT ON FUNCTION queen.message(uuid, text, boolean, boolean) IS
+'Returns one stored message by its transaction id, or NULL if it does not exist.
+Example: SELECT (queen.message(partition_id, ''order-1'')).* FROM queen.partitions WHERE queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/inspect/messages.sql
+
+-- queen.messages: lists stored messages, newest first.
+--
+-- The function returns all stored messages, consumed or not. Its cost grows with the number of messages that it has to
+-- decode, so pass a queue and a time range if many messages are stored.
+--
+-- Arguments:
+--   queue              Return only messages of this queue.
+--   partition          Return only messages of partitions with this name.
+--   "from"             Return only messages stored at or after this time.
+--   "to"               Return only messages stored before this time.
+--   status             Return only messages with this status: pending, processing, completed or dead_letter. A message
+--                      is completed when all named consumer groups have settled it. The group __QUEUE_MODE__ counts
+--                      only if there is no named group.
+--   max_rows           Return at most this many rows. NULL means all. If the default limit leaves out messages, a
+--                      NOTICE says so.
+--   skip               Skip this many rows first.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false saves
+--                      time and memory, because the payload is not converted to jsonb.
+--   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
+--   partition_ids      Return only messages of the partitions with these ids. The cost does not depend on the number of
+--                      other partitions in the queue.
+--   redacted           If true, redact the payload and the headers as in dead letters of the queue, if its option
+--                      deadLetterPayload is redact or encrypt.
+--   after              Return only the messages that come after this one in the list: its page_cursor.
+--   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
+--                      payload_bytes is the length of the whole payload.
+-- Result: One row for each message.
+-- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
+--         (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.messages(
+    queue text DEFAULT NULL,
+    partition text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    status text DEFAULT NULL,
+    max_rows int DEFAULT 200,
+    skip int DEFAULT 0,
+    jsonb_payload boolean DEFAULT true,
+    max_payload_bytes int DEFAULT NULL,
+    partition_ids uuid[] DEFAULT NULL,
+    redacted boolean DEFAULT false,
+    after text DEFAULT NULL,
+    payload_chars int DEFAULT NULL
+)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 200
+    AS 'MODULE_PATHNAME', 'queen_messages';
+
+COMMENT ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) IS
+'Lists stored messages with their payloads, newest first, without consuming them.
+Example: SELECT * FROM queen.messages(''orders'', "from" => now() - interval ''1 hour'') WHERE payload @> ''{"id": 1}'';';
+REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) FROM PUBLIC;
+
+-- functions/inspect/messages_at.sql
+
+-- queen.messages_at: returns the messages with these offsets.
+--
+-- Use this function to read the messages that queen.search_messages, queen.find_messages or queen.tail_messages has found.
+--
+-- Arguments:
+--   partition_ids      The partition of each message.
+--   offsets            The offset of each message.
+--   redacted           If true, redact the messages as queen.messages does.
+--   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
+--                      payload_bytes is the length of the whole payload.
+--   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload.
+--   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
+-- Result: One row for each message that exists, in no particular order.
+-- Errors: 22023 (the arrays are NULL or have different lengths, or payload_chars or max_payload_bytes is negative); QN011 (damaged segment);
+--         QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.messages_at(
+    partition_ids uuid[],
+    offsets bigint[],
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    max_payload_bytes int DEFAULT NULL
+)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_messages_at';
+
+COMMENT ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) IS
+'Returns the messages with these partition ids and offsets, without consuming them.
+Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
+REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) FROM PUBLIC;
+
+-- functions/inspect/partition_list.sql
+
+-- queen.partition_list: lists the partitions of a queue, page by page.
+--
+-- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
+-- partitions and group_partitions compute all partitions of the queue before they return the first partition.
+--
+-- Arguments:
+--   queue           Name of the queue. An unknown queue has no partitions.
+--   consumer_group  Return the position of this group, and only partitions that the group reads. NULL means the slowest
+--                   group in each partition, as in the view partitions.
+--   sort            The order. name: by name. last_write: latest write first. lag: oldest unsettled message first,
+--                   without partitions that have no unsettled messages. last_write and lag read all partitions of the
+--                   queue.
+--   after           Return only partitions whose name comes after this name. For the next page, pass the last name of
+--                   the previous page.
+--   max_rows        Return at most this many rows.
+--   prefix          Return only partitions whose name begins with this text.
+--   partition_ids   Return the partitions with these ids, in this order. The function then ignores the arguments sort, after,
+--                   max_rows and prefix.
+-- Result: The partitions, with the columns of the views partitions and group_partitions.
+-- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.partition_list(
+    queue text,
+    consumer_group text DEFAULT NULL,
+    sort text DEFAULT 'name',
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 1000,
+    prefix text DEFAULT NULL,
+    partition_ids uuid[] DEFAULT NULL
+)
+    RETURNS TABLE (partition text, partition_id uuid, created_at timestamptz, log_start bigint, last_offset bigint,
+                   last_write_at timestamptz, oldest_message_at timestamptz, settled bigint, pending bigint, processing bigint,
+                   lease_id uuid, lease_expires_at timestamptz, oldest_unsettled_at timestamptz)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_partition_list';
+
+COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS
+'Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
+Example: SELECT partition, pending FROM queen.partition_list(''orders'', after => ''customer-17'', max_rows => 100);';
+REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) FROM PUBLIC;
+
+-- functions/inspect/rate.sql
+
+-- queen.rate: counts the messages of a queue by the time at which they were stored, for example for a plot.
+--
+-- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
+-- partitions and of buckets that have messages.
+--
+-- Arguments:
+--   queue   Queue name.
+--   since   Start of the time range.
+--   bucket  Length of a bucket, at least 1 second. Buckets are counted from midnight of the day of since, in the
+--           session's time zone. So buckets of an hour begin at full hours, and the first one may begin before since.
+--   until   End of the time range. The last bucket may end after it.
+-- Result: One row for each bucket, in order: its start, and the number of messages that were stored in it. The number
+--         is 0 if there were none, or if retention has deleted them.
+-- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
+--         or the time range has more than 100000 buckets).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
+-- Locks: None.
+CREATE FUNCTION queen.rate(
+    queue text,
+    since timestamptz DEFAULT now() - interval '1 hour',
+    bucket interval DEFAULT '1 minute',
+    until timestamptz DEFAULT now()
+)
+    RETURNS TABLE ("time" timestamptz, messages bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
+    AS 'MODULE_PATHNAME', 'queen_rate';
+
+COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS
+'Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
+Example: SELECT * FROM queen.rate(''orders'', now() - interval ''1 day'', ''1 hour'');';
+REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM PUBLIC;
+
+-- functions/inspect/read.sql
+
+-- queen.read: reads the messages of a partition in order, without consuming them.
+--
+-- The function takes no lease and changes no group's position, so it is useful for audits and exports.
+--
+-- Arguments:
+--   partition_id  Id of the partition.
+--   from_offset   First offset to return. If retention has deleted this message, the first row is the oldest stored
+--                 message. 0 means the beginning of the partition.
+--   max_rows      Return at most this many rows.
+-- Result: The messages in the order of their offsets. No rows if the partition does not exist.
+-- Errors: 22023 (from_offset or max_rows is negative); QN011 (damaged segment); QN012 (unknown segment format).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.read(partition_id uuid, from_offset bigint, max_rows int DEFAULT 100)
+    RETURNS SETOF queen.stored_message
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_read';
+
+COMMENT ON FUNCTION queen.read(uuid, bigint, int) IS
+'Reads the messages of a partition in order, starting at an offset, without consuming them.
+Example: SELECT r.* FROM queen.partitions p, queen.read(p.partition_id, 0) r WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
+
+-- functions/inspect/search_messages.sql
+
+-- queen.search_messages: searches payloads for a limited time, newest messages first.
+--
+-- Arguments:
+--   condition  Find messages for which the first result of this JSON path is neither missing nor false nor null.
+--   queue      Search only this queue.
+--   partition  Search only partitions with this name.
+--   "from"     Search only messages stored at or after this time.
+--   "to"       Search only messages stored before this time.
+--   status     Search only messages with this status, as in queen.messages.
+--   after      Continue a search: the value of next from the previous call, or the page_cursor of a message.
+--   max_rows   Stop after this many matching messages.
+--   max_ms     Stop after this many milliseconds.
+--   redacted   If true, search the payloads as queen.messages returns them with redacted => true.
+-- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
+--         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
+--         next is NULL if the search has reached the last message.
+-- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
+--         segment format).
+-- Tables: The same as in queen.messages.
+-- Locks: None.
+CREATE FUNCTION queen.search_messages(
+    condition jsonpath,
+    queue text DEFAULT NULL,
+    partition text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    status text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    max_ms int DEFAULT 1000,
+    redacted boolean DEFAULT false,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT searched bigint, OUT back timestamptz, OUT next text
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_search_messages';
+
+COMMENT ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) IS
+'Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
+Example: SELECT m.* FROM queen.search_messages(''$.id == 1'', ''orders'') s, queen.messages_at(s.partition_ids, s.offsets) m;';
+REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) FROM PUBLIC;
+
+-- functions/inspect/status.sql
+
+-- queen.status: returns current problems, and how far the consumer groups are behind.
+--
+-- Arguments:
+--   max_groups  Return at most this many consumer groups. NULL returns all.
+-- Result: {"at", "totals", "attention", "groups", "more"}.
+--         totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are those of
+--         the slowest consumer group in each partition. stored and settled count all messages since the partitions were
+--         created, so the differences between two calls are the messages that were pushed and processed in between.
+--         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
+--         up to 50 plans. The kinds are:
+--           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
+--           no_worker_slot  no background worker can start, because all max_worker_processes are in use
+--           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
+--                         (new ones, over the last ten minutes), owner and runbook
+--           paused        a paused consumer group; also by
+--           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
+--           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
+--           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
+--                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
+--                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
+--           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
+--                         message
+--           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
+--           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
+--           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
+--           added_column  a column that an administrator has added to a table of queen; text has the remedy
+--         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
+--         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
+--         not processed. group is null for a queue with messages that no group reads.
+--         more: the number of groups that are not in the list.
+-- Errors: None.
+-- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
+    RETURNS json
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    me     constant uuid := queen.current_tenant();
+    now    constant timestamptz := clock_timestamp();
+    result json;
+BEGIN
+    WITH depth AS MATERIALIZED (
+        SELECT d.*, round(coalesce(extract(epoch FROM now - d.oldest_unsettled_at), 0), 1) AS behind,
+               count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups
+          FROM queen.depths() d),
+    place AS MATERIALIZED (
+        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
+               s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
+               row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
+          FROM depth d
+          LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
+          LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
+         WHERE d.consumer_group IS NOT NULL OR d.groups = 0 AND d.messages > 0),
+    failure AS MATERIALIZED (SELECT * FROM queen.dlq_failures(max_rows => 10)),
+    plan AS MATERIALIZED (
+        SELECT * FROM queen.replay_plan p
+         WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
+         ORDER BY p.planned_at DESC LIMIT 50),
+    -- Messages with the number of their deliveries that have ended without an answer.
+    unanswered AS MATERIALIZED (
+        SELECT g.queue, g.consumer_group, g.rank, m.*
+          FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
+                                ORDER BY w.rank LIMIT 50) w
+                 WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
+         CROSS JOIN LATERAL (
+               (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
+                       d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
+                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
+                UNION ALL
+               -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
+               SELECT c.pid, c.passed + 1, 1,
+                      (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
+                          - c.retries - coalesce(c.expires_at > now, false)::int
+                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
+                        UNION
+                       (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
+                CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
+                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
+         WHERE m.deliveries >= 5),
+    item(urgency, since, item) AS (
+        SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
+         UNION ALL
+        SELECT 10, NULL::timestamptz, json_build_object(
+                   'kind', 'lost_hints', 'count', m.lost_hints,
+                   'text', 'Housekeeping has replaced lost delivery hints, which had delayed messages. The log of PostgreSQL names the queues.')
+          FROM queen.maintenance m WHERE m.lost_hints > 0
+         UNION ALL
+        SELECT 1, f.first_failed_at, json_build_object(
+                   'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
+                   'since', f.first_failed_at,
+                   'perMinute', (SELECT round(sum(n) / 10, 1) FROM unnest(f.last_hour[51:60]) n),
+                   'fingerprint', f.fingerprint, 'class', f.failure_class, 'code', f.error_code,
+                   -- Show the text that all errors with this fingerprint have in common.
+                   'text', regexp_replace(left(f.error, 200), '\d+', '#', 'g'), 'owner', f.owner, 'runbook', f.runbook)
+          FROM failure f
+         UNION ALL
+        (SELECT 2, g.paused_at, json_build_object(
+                    'kind', 'paused', 'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.paused_at,
+                    'by', (SELECT e.actor FROM queen.dlq_event e
+                            WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
+                              AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
+                    'text', g.pause_reason)
+           FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10)
+         UNION ALL
+        SELECT 3, p.planned_at, json_build_object(
+                   'kind', 'approval', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned, 'since', p.planned_at,
+                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
+          FROM plan p WHERE p.state = 'planned' AND p.needs_approval
+         UNION ALL
+        SELECT 4, p.started_at, json_build_object(
+                   'kind', 'canary_done', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned - p.next_n,
+                   'since', (SELECT i.done_at FROM queen.replay_item i WHERE i.plan_id = p.plan_id AND i.n = p.next_n - 1),
+                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
+          FROM plan p WHERE p.state = 'canary_done'
+         UNION ALL
+        (SELECT DISTINCT ON (u.rank) 5, NULL::timestamptz, json_build_object(
+                    'kind', 'redelivered', 'queue', u.queue, 'group', u.consumer_group,
+                    'count', sum(u.messages) OVER (PARTITION BY u.rank),
+                    'partitionId', (SELECT p.partition_id FROM queen.partition p WHERE p.pid = u.pid),
+                    'offset', u.first_offset, 'deliveries', u.deliveries,
+                    'text', format('A message was delivered to group %s %s times without an answer, and may be killing its '
+                                   'consumers. Set the queue option maxDeliveries to make such messages dead letters.',
+                                   u.consumer_group, u.deliveries))
+           FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
+         UNION ALL
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
+                    'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
+                    'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
+           FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
+                  WHERE w.paused_at IS NULL AND w.behind > 300) g
+          WHERE g.place <= 10)
+         UNION ALL
+        (SELECT 8, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
+           FROM (SELECT f.queue, count(*) AS n
+                   FROM failure f
+                   JOIN queen.queue q ON q.tenant = me AND q.name = f.queue
+                   JOIN queen.dead_letter_record r ON r.id = f.newest_id
+                  WHERE q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt')
+                    AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
+                  GROUP BY f.queue) u)
+         UNION ALL
+        (SELECT 9, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
+    SELECT json_build_object(
+               'at', now,
+               'totals', (SELECT json_build_object(
+                                     'queues', count(*), 'waiting', coalesce(sum(d.pending), 0),
+                                     'inProgress', coalesce(sum(d.processing), 0),
+                                     'deadLetters', coalesce((SELECT max(f.total_messages) FROM failure f), 0),
+                                     'stored', coalesce(sum(d.settled + d.total_lag), 0), 'settled', coalesce(sum(d.settled), 0))
+                            FROM depth d WHERE d.consumer_group IS NULL),
+               'attention', (SELECT coalesce(json_agg(i.item ORDER BY i.urgency, i.since), '[]') FROM item i),
+               'groups', (SELECT coalesce(json_agg(json_build_object(
+                                     'queue', g.queue, 'group', g.consumer_group, 'waiting', g.pending, 'inProgress', g.processing,
+                                     'behindSeconds', g.behind, 'stored', g.settled + g.total_lag, 'settled', g.settled,
+                                     'paused', g.paused_at IS NOT NULL) ORDER BY g.rank), '[]')
+                            FROM place g WHERE max_groups IS NULL OR g.rank <= max_groups),
+               'more', (SELECT count(*) FROM place g WHERE g.rank > max_groups))
+      INTO result;
+    RETURN result;
+END
+$$;
+
+COMMENT ON FUNCTION queen.status(int) IS
+'Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
+Example: SELECT a ->> ''kind'' AS kind, a ->> ''queue'' AS queue, a ->> ''count'' AS count FROM json_array_elements(queen.status() -> ''attention'') a;';
+REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
+
+-- functions/admin/configure.sql
+
+-- queen.configure: creates a queue, or changes its options.
+--
+-- With mode merge, options that the call does not name keep their value. With mode replace, options that the call does
+-- not name get their default value. An option that is set to null gets its default value in both modes.
+--
+-- You need not configure a queue before you use it: the first push creates the queue with the same defaults, except
+-- that leaseTime is 60 seconds instead of 300.
+--
+-- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
+-- refused until there is a key.
+--
+-- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
+-- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
+-- it may not change governance options of an existing queue, nor set deadLetterEffect.
+--
+-- Arguments:
+--   queue    Queue name: 1 to 255 characters, not blank, no control characters.
+--   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/reference/sql.md lists all options with their
+--            units.
+--   mode     merge or replace.
+-- Result: All options of the queue with their values, as one JSON object.
+-- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
+--         (unknown mode); 42501 (queen_sidecar changes a governance option).
+-- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
+--         retention).
+-- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
+CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode text DEFAULT 'merge')
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_configure';
+
+COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
+'Creates a queue or changes its options. Returns all options with their values.
+With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
+Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
+dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
+Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
+REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
+
+-- functions/admin/drop_consumer_group.sql
+
+-- queen.drop_consumer_group: deletes the cursors (positions) and leases of a consumer group.
+--
+-- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
+-- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
+-- are not deleted.
+--
+-- Arguments:
+--   consumer_group   Name of the consumer group.
+--   queue            Delete cursors and leases only in this queue. NULL means all queues of the tenant.
+--   delete_metadata  Whether to delete the subscription, too.
+-- Result: The number of deleted cursors. A group has one cursor for each partition.
+-- Errors: QN001 (invalid name).
+-- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.drop_consumer_group(
+    consumer_group text,
+    queue text DEFAULT NULL,
+    delete_metadata boolean DEFAULT true
+)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
+
+COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean) IS
+'Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
+Example: SELECT queen.drop_consumer_group(''billing'', ''orders'');';
+REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
+
+-- functions/admin/drop_queue.sql
+
+-- queen.drop_queue: deletes a queue with its messages, timers, partitions, consumer groups, leases and dead letters.
+--
+-- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
+-- commit creates the queue again, like any first push.
+--
+-- Arguments:
+--   queue  Queue name.
+-- Result: true, or false if there is neither a queue nor a timer with this name.
+-- Errors: QN001 (invalid name); 22023 (the transaction is REPEATABLE READ or SERIALIZABLE).
+-- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
+-- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
+--        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
+--        wait for the call.
+CREATE FUNCTION queen.drop_queue(queue text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_drop_queue';
+
+COMMENT ON FUNCTION queen.drop_queue(text) IS
+'Deletes a queue with its messages, consumer groups and dead letters. Returns false if there is no such queue.
+Example: SELECT queen.drop_queue(''orders'');';
+REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
+
+-- functions/admin/pause_group.sql
+
+-- queen.pause_group: pauses a consumer group in one queue.
+--
+-- Until queen.resume_group is called, pops of the group return no messages, and waiting pops continue to wait. The
+-- group's consumers can still acknowledge messages, and renew or release leases. Failures are counted as usual.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
+--   reason          Why the group is paused, cut at 500 bytes. The view queen.consumer_groups shows the reason.
+-- Result: true if the call has paused the group. false if the group was already paused, which does not change the
+--         reason, or if the group has never popped from the queue.
+-- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Tables: queen.subscription (updated); queen.dlq_event (written).
+-- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
+--        group (its first pop) or pauses it (an ack), but not for other pops and acks.
+CREATE FUNCTION queen.pause_group(
+    queue text,
+    consumer_group text,
+    reason text DEFAULT NULL
+)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_pause_group';
+
+COMMENT ON FUNCTION queen.pause_group(text, text, text) IS
+'Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
+Example: SELECT queen.pause_group(''orders'', ''billing'', ''the payment provider is down'');';
+REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
+
+-- functions/admin/resume_group.sql
+
+-- queen.resume_group: resumes a paused consumer group in one queue.
+--
+-- The call wakes waiting pops of the group. If the queue's option autoPauseCount had paused the group, earlier failures
+-- no longer count towards the next pause.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
+-- Result: true, or false if the group was not paused.
+-- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Tables: queen.subscription (updated); queen.dlq_event (written).
+-- Locks: The same as in queen.pause_group.
+CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_resume_group';
+
+COMMENT ON FUNCTION queen.resume_group(text, text) IS
+'Resumes a paused consumer group in a queue. Returns false if it was not paused.
+Example: SELECT queen.resume_group(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
+
+-- functions/admin/seek.sql
+
+-- queen.seek: sets the position from which a consumer group continues.
+--
+-- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
+-- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
+-- to_timestamp.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  Name of the consumer group. If the group does not exist, the call creates it.
+--   to_end          If true, continue after the last message.
+--   to_timestamp    Continue with the first messages stored at or after this time. A time before the first message
+--                   means the beginning.
+--   partition       Move the group only in this partition. NULL means all partitions.
+-- Result: The number of partitions in which the group's position was set.
+-- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
+--         to_timestamp).
+-- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
+--         queen.delivery, queen.ready (written).
+-- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
+--        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
+CREATE FUNCTION queen.seek(
+    queue text,
+    consumer_group text,
+    to_end boolean DEFAULT NULL,
+    to_timestamp timestamptz DEFAULT NULL,
+    partition text DEFAULT NULL
+)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_seek';
+
+COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
+'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
+Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
+REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
+
+-- functions/admin/seek_preview.sql
+
+-- queen.seek_preview: returns what a call of queen.seek with the same arguments would do, and changes nothing.
+--
+-- Arguments: The same as in queen.seek.
+-- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
+--         the number of messages that the group has settled, and would get again. skipped is the number of messages that
+--         the group has not settled, and would not get any more.
+-- Errors: The same as in queen.seek.
+-- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.seek_preview(
+    queue text,
+    consumer_group text,
+    to_end boolean DEFAULT NULL,
+    to_timestamp timestamptz DEFAULT NULL,
+    partition text DEFAULT NULL,
+    OUT partitions bigint, OUT again bigint, OUT skipped bigint
+)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000
+    AS 'MODULE_PATHNAME', 'queen_seek_preview';
+
+COMMENT ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) IS
+'Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
+Example: SELECT * FROM queen.seek_preview(''orders'', ''billing'', to_end => true);';
+REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
+
+-- functions/admin/set_subscription.sql
+
+-- queen.set_subscription: changes where a consumer group starts in partitions that it has not read yet.
+--
+-- In partitions that the group has already read, its position does not change: use queen.seek for them.
+--
+-- Arguments:
+--   consumer_group  Name of the consumer group.
+--   start_at        The group starts with the first messages stored at or after this time. A time before the first
+--                   message means the beginning.
+-- Result: The number of queues to which the group is subscribed.
+-- Errors: QN001 (invalid name); 22023 (start_at is NULL).
+-- Tables: queen.queue (read); queen.subscription, queen.ready (written).
+-- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
+--        parallel partitions.
+CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_set_subscription';
+
+COMMENT ON FUNCTION queen.set_subscription(text, timestamptz) IS
+'Changes where a consumer group starts in partitions that it has not read yet. Returns the number of its queues.
+Example: SELECT queen.set_subscription(''billing'', now() - interval ''1 day'');';
+REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
+
+-- functions/dead_letters/actor.sql
+
+-- queen.actor: returns the name that the audit log records for this session.
+--
+-- The name is the setting queen.actor or, if this setting is empty, the login of the session, even after SET ROLE. Only
+-- superusers and queen_sidecar may set queen.actor. The function is written in C, because calling it loads the library,
+-- and PostgreSQL checks only then whether the session may set queen.actor.
+--
+-- Result: The name for the audit log.
+-- Errors: 42501 (the session has set queen.actor without the right to do so).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.actor()
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL RESTRICTED
+    AS 'MODULE_PATHNAME', 'queen_actor';
+
+COMMENT ON FUNCTION queen.actor() IS
+'Returns the name that the audit log records for this session: the setting queen.actor or the login.
+Example: SELECT queen.actor();';
+REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
+
+-- functions/dead_letters/dlq.sql
 
 -- queen.dlq: lists pending and approved dead letters, newest failure first.
 --
@@ -1719,7 +2785,7 @@ COMMENT ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uu
 Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) FROM PUBLIC;
 
--- functions/dlq_ancestry.sql
+-- functions/dead_letters/dlq_ancestry.sql
 
 -- queen.dlq_ancestry: returns the original message and all replays of a message.
 --
@@ -1772,57 +2838,7 @@ COMMENT ON FUNCTION queen.dlq_ancestry(uuid) IS
 Example: SELECT hops, transaction_id, action, actor FROM queen.messages(''orders'') m, queen.dlq_ancestry(m.message_id);';
 REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
 
--- functions/dlq_approve.sql
-
--- queen.dlq_approve: approves a replay plan that another person has made.
---
--- The dead letters of the plan change from pending to approved. If the plan ends before it has replayed a dead letter,
--- this dead letter becomes pending again.
---
--- Arguments:
---   plan_id  Id of the replay plan, whose state must be planned.
---   note     A note for the audit log.
--- Result: The same as in queen.dlq_plan_status.
--- Errors: QN020 (no such plan); QN026 (the caller has made the plan, perhaps under another spelling of the name); QN021
---         (the state is not planned); QN023 (the plan has expired); QN025 (the plan has more dead letters than its
---         max_records); QN024 (the plan was changed after it was made).
--- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
--- Locks: The plan, then its dead letters, until the transaction ends.
-CREATE FUNCTION queen.dlq_approve(plan_id uuid, note text DEFAULT NULL)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_approve';
-
-COMMENT ON FUNCTION queen.dlq_approve(uuid, text) IS
-'Approves a replay plan that another person has made.
-Example: SELECT queen.dlq_approve(plan_id, ''looked at change 4711'') FROM queen.replay_plans WHERE state = ''planned'';';
-REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
-
--- functions/dlq_cancel_plan.sql
-
--- queen.dlq_cancel_plan: ends a replay plan before it is done.
---
--- Messages that the plan has already replayed stay in their queues. Approved dead letters that the plan has not
--- replayed are pending again.
---
--- Arguments:
---   plan_id  Id of the replay plan, which must not have ended yet.
---   note     A note for the audit log.
--- Result: The same as in queen.dlq_plan_status.
--- Errors: QN020 (no such plan); QN021 (the plan has ended); QN023 (the plan has expired).
--- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
--- Locks: The plan, then its dead letters, until the transaction ends.
-CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_cancel_plan';
-
-COMMENT ON FUNCTION queen.dlq_cancel_plan(uuid, text) IS
-'Ends a replay plan before it is done. Messages that it has already replayed stay in their queues.
-Example: SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
-REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
-
--- functions/dlq_count.sql
+-- functions/dead_letters/dlq_count.sql
 
 -- queen.dlq_count: counts the dead letters that match a filter.
 --
@@ -1857,7 +2873,7 @@ COMMENT ON FUNCTION queen.dlq_count(text, text, text, text, text, text) IS
 Example: SELECT queen.dlq_count(''orders'', failure_class => ''transient'');';
 REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM PUBLIC;
 
--- functions/dlq_delete.sql
+-- functions/dead_letters/dlq_delete.sql
 
 -- queen.dlq_delete: deletes all dead letters of one message.
 --
@@ -1880,7 +2896,7 @@ COMMENT ON FUNCTION queen.dlq_delete(uuid, text) IS
 Example: SELECT queen.dlq_delete(partition_id, transaction_id) FROM queen.dlq(''orders'') WHERE error = ''test'';';
 REVOKE ALL ON FUNCTION queen.dlq_delete(uuid, text) FROM PUBLIC;
 
--- functions/dlq_delete_row.sql
+-- functions/dead_letters/dlq_delete_row.sql
 
 -- queen.dlq_delete_row: deletes one dead letter.
 --
@@ -1901,7 +2917,7 @@ COMMENT ON FUNCTION queen.dlq_delete_row(uuid) IS
 Example: SELECT queen.dlq_delete_row(id) FROM queen.dlq(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 
--- functions/dlq_discard.sql
+-- functions/dead_letters/dlq_discard.sql
 
 -- queen.dlq_discard: marks dead letters as discarded, which means that they will not be replayed.
 --
@@ -2002,107 +3018,7 @@ COMMENT ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) IS
 Example: SELECT queen.dlq_discard(cause => ''test'', note => ''sent by the load test'', filter => ''{"queue": "orders"}'', dry_run => true);';
 REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FROM PUBLIC;
 
--- functions/dlq_effect.sql
-
--- queen.dlq_effect: tells what dead letters mean for the business, for example how many orders wait.
---
--- The function passes the dead letters of each queue to the function that the queue's option deadLetterEffect names:
---   CREATE FUNCTION shop.effect(messages jsonb) RETURNS TABLE (label text, value text) … SECURITY DEFINER
--- messages is an array of {"id", "queue", "partition", "consumerGroup", "transactionId", "error", "failedAt", "payload"}. The
--- payload is null if jsonb cannot represent it, and redacted if the caller may not see it. The function must be SECURITY
--- DEFINER, so that it runs with the rights of its owner and not with those of the caller. It cannot write.
---
--- Arguments:
---   ids     The dead letters with these ids, as in queen.dlq_plan.
---   filter  The pending dead letters that match this filter, as in queen.dlq_plan.
--- Result: At most 10 rows of each function, which gets at most 10000 dead letters. No rows if no queue has the option.
--- Errors: 42883 (the function does not exist); 42501 (it is not SECURITY DEFINER, or the caller may not call it); those of
---         queen.dlq_plan for ids and filter; errors of the function itself.
--- Tables: queen.dead_letter_record, queen.queue (read).
--- Locks: None.
-CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
-    RETURNS TABLE (label text, value text)
-    LANGUAGE plpgsql VOLATILE ROWS 10
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-DECLARE
-    effect   record;
-    function regprocedure;
-BEGIN
-    -- Select no dead letters if no queue has the option.
-    IF NOT EXISTS (SELECT FROM queen.queues q WHERE q.options ->> 'deadLetterEffect' <> '') THEN
-        RETURN;
-    END IF;
-    FOR effect IN
-        SELECT q.options ->> 'deadLetterEffect' AS name,
-               jsonb_agg(jsonb_build_object(
-                   'id', d.id, 'queue', d.queue, 'partition', d.partition, 'consumerGroup', d.consumer_group,
-                   'transactionId', d.transaction_id, 'error', d.error, 'failedAt', d.failed_at, 'payload', d.payload)) AS messages
-          FROM queen.dlq(ids => queen.dlq_selected(dlq_effect.ids, dlq_effect.filter, 10000), max_rows => 10000,
-                         max_payload_bytes => 33554432) d
-          JOIN queen.queues q ON q.queue = d.queue
-         WHERE q.options ->> 'deadLetterEffect' <> ''
-         GROUP BY 1
-         ORDER BY 1
-    LOOP
-        function := to_regprocedure(effect.name || '(jsonb)');
-        IF function IS NULL THEN
-            RAISE EXCEPTION 'the function %(jsonb) of the option deadLetterEffect does not exist', effect.name
-                  USING ERRCODE = '42883';
-        END IF;
-        IF NOT (SELECT p.prosecdef FROM pg_proc p WHERE p.oid = function) THEN
-            RAISE EXCEPTION 'the function % of the option deadLetterEffect must be SECURITY DEFINER', function
-                  USING ERRCODE = '42501', HINT = format('ALTER FUNCTION %s SECURITY DEFINER', function);
-        END IF;
-        -- The handler makes this block a subtransaction, at whose end PostgreSQL restores the caller's right to write.
-        -- A SET clause of the function would be simpler, but PostgreSQL 16 and later refuse it for this setting.
-        BEGIN
-            SET LOCAL transaction_read_only = on;
-            RETURN QUERY EXECUTE format('SELECT e.label::text, e.value::text FROM %s($1) e (label, value) LIMIT 10', function::oid::regproc)
-                   USING effect.messages;
-        EXCEPTION WHEN OTHERS THEN
-            RAISE;
-        END;
-    END LOOP;
-END
-$$;
-
-COMMENT ON FUNCTION queen.dlq_effect(uuid[], jsonb) IS
-'Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
-Example: SELECT * FROM queen.dlq_effect(filter => ''{"queue": "orders"}'');';
-REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
-
--- functions/dlq_event_refuse.sql
-
--- queen.dlq_event_refuse: refuses to change or delete entries of the audit log. Internal: only the trigger of table
--- queen.dlq_event calls this function.
---
--- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
--- Only a superuser can drop the trigger.
---
--- Errors: The function always raises 42501.
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.dlq_event_refuse()
-    RETURNS trigger
-    LANGUAGE plpgsql
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-BEGIN
-    RAISE EXCEPTION 'the audit log of dead letters is append-only' USING ERRCODE = 'insufficient_privilege';
-END
-$$;
-
-COMMENT ON FUNCTION queen.dlq_event_refuse() IS
-'Part of the table dlq_event: refuses to change or delete entries of the audit log.
-Example: DELETE FROM queen.dlq_event;  -- is refused';
-REVOKE ALL ON FUNCTION queen.dlq_event_refuse() FROM PUBLIC;
-
-CREATE TRIGGER dlq_event_append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON queen.dlq_event
-    FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_event_refuse();
-ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
-
--- functions/dlq_events.sql
+-- functions/dead_letters/dlq_events.sql
 
 -- queen.dlq_events: reads the audit log of dead letters.
 --
@@ -2184,7 +3100,7 @@ COMMENT ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boo
 Example: SELECT at, actor, action, detail FROM queen.dlq_events(''orders'', newest_first => true, records => false);';
 REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) FROM PUBLIC;
 
--- functions/dlq_failures.sql
+-- functions/dead_letters/dlq_failures.sql
 
 -- queen.dlq_failures: lists the failures that dead letters have in common, those with the most dead letters first.
 --
@@ -2330,7 +3246,7 @@ COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, times
 Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
 
--- functions/dlq_list.sql
+-- functions/dead_letters/dlq_list.sql
 
 -- queen.dlq_list: lists the dead letters that match a filter, page by page.
 --
@@ -2376,54 +3292,7 @@ COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamp
 Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 
--- functions/dlq_list_json.sql
-
--- queen.dlq_list_json: does the same as queen.dlq_list, but returns one JSON text.
---
--- Arguments:
---   queue           Return only dead letters of this queue.
---   consumer_group  Return only dead letters of this consumer group.
---   failure_class   Return only dead letters of this class.
---   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
---   fingerprint     Return only dead letters with this fingerprint.
---   status          Return only dead letters with this status. all means every status; NULL means pending and
---                   approved.
---   from            Return only dead letters whose message failed at or after this time.
---   to              Return only dead letters whose message failed before this time.
---   after           The value of next on the previous page. NULL returns the first page.
---   max_rows        Return at most this many dead letters.
---   redacted        If true, redact encrypted payloads even if the caller may read them.
---   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
---                   payload, and payloadBytes, the length of the whole payload.
--- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
---         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
--- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
--- Tables: The same as in queen.dlq_list.
--- Locks: The same as in queen.dlq_list.
-CREATE FUNCTION queen.dlq_list_json(
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    failure_class text DEFAULT NULL,
-    error_code text DEFAULT NULL,
-    fingerprint text DEFAULT NULL,
-    status text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 100,
-    redacted boolean DEFAULT false,
-    payload_chars int DEFAULT NULL
-)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
-
-COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
-'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
-Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
-REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
-
--- functions/dlq_move_v1.sql
+-- functions/dead_letters/dlq_move_v1.sql
 
 -- queen.dlq_move_v1: replays one dead letter, which means that its message is pushed to a queue again.
 --
@@ -2458,7 +3327,7 @@ COMMENT ON FUNCTION queen.dlq_move_v1(uuid, text, text) IS
 Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
--- functions/dlq_note.sql
+-- functions/dead_letters/dlq_note.sql
 
 -- queen.dlq_note: adds a note to a failure that dead letters have in common, for other people who work on it.
 --
@@ -2497,57 +3366,215 @@ COMMENT ON FUNCTION queen.dlq_note(text, text, text, text) IS
 Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, ''looking into it'') FROM queen.dlq_failures() LIMIT 1;';
 REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 
--- functions/dlq_overtaken.sql
+-- functions/dead_letters/dlq_purge.sql
 
--- queen.dlq_overtaken: part of other functions. Returns the dead letters whose consumer group has already processed later
--- messages of the same partition, so that a replay breaks the order of the partition.
+-- queen.dlq_purge: deletes all dead letters of a queue.
 --
--- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
--- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
--- counted. The function ignores partitions that the group reads in parallel, because they have no order.
+-- The queue name is required, so no call can delete the dead letters of all queues.
 --
 -- Arguments:
---   ids  Ids of dead letters.
--- Result: The id of each of these dead letters that has later messages, and their number.
--- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
---         partitions, once.
+--   queue           Queue name.
+--   consumer_group  Delete only dead letters of this consumer group.
+-- Result: The number of deleted dead letters.
+-- Errors: QN001 (invalid name).
+-- Tables: queen.dead_letter_record (deleted from).
+-- Locks: The deleted rows, until the transaction ends.
+CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
+    RETURNS bigint
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_dlq_purge';
+
+COMMENT ON FUNCTION queen.dlq_purge(text, text) IS
+'Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
+Example: SELECT queen.dlq_purge(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
+
+-- functions/dead_letters/dlq_repair.sql
+
+-- queen.dlq_repair: replays a dead letter with a corrected payload.
+--
+-- The corrected message is a new message. The new message has its own id, the transaction id repair:<uuid>, and headers
+-- with the ids of the original message. The dead letter keeps the original payload and gets the status replayed.
+--
+-- Arguments:
+--   dlq_id        Id of the dead letter, which must be pending or approved. If its queue has requireApproval, another
+--                 person must first approve a replay plan for this payload (argument repair of queen.dlq_plan) and
+--                 destination. The repair then completes this plan.
+--   payload       The new payload, any JSON.
+--   reason        Why the payload was changed. Must not be blank.
+--   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
+--   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
+-- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
+-- Errors: QN027 (no such dead letter); QN022 (this payload is not approved); 22023 (blank reason); QN002 (payload is
+--         NULL or contains "[REDACTED]"); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the
+--         destination is encrypted and there is no valid encryption key).
+-- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
+--         tables of queen.push_batch.
+-- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
+CREATE FUNCTION queen.dlq_repair(
+    dlq_id uuid,
+    payload json,
+    reason text,
+    to_queue text DEFAULT NULL,
+    to_partition text DEFAULT NULL
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_repair';
+
+COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) IS
+'Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
+Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLIC;
+
+-- functions/dead_letters/dlq_stats.sql
+
+-- queen.dlq_stats: returns counts, ages and rates of dead letters, by queue and consumer group.
+--
+-- Arguments:
+--   queue           Return only the row of this queue.
+--   consumer_group  Return only the row of this consumer group.
+--   window_minutes  Compute rates over this many full minutes and the current minute; 1 to 60.
+-- Result: One row for each queue and consumer group that has dead letters, or has got new ones in the last
+--         window_minutes.
+-- Errors: 22023 (window_minutes is out of range).
+-- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_stats(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    window_minutes int DEFAULT 10
+)
+    RETURNS SETOF queen.dlq_stat
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_dlq_stats';
+
+COMMENT ON FUNCTION queen.dlq_stats(text, text, int) IS
+'Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
+Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
+
+-- functions/replay/dlq_approve.sql
+
+-- queen.dlq_approve: approves a replay plan that another person has made.
+--
+-- The dead letters of the plan change from pending to approved. If the plan ends before it has replayed a dead letter,
+-- this dead letter becomes pending again.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan, whose state must be planned.
+--   note     A note for the audit log.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN026 (the caller has made the plan, perhaps under another spelling of the name); QN021
+--         (the state is not planned); QN023 (the plan has expired); QN025 (the plan has more dead letters than its
+--         max_records); QN024 (the plan was changed after it was made).
+-- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Locks: The plan, then its dead letters, until the transaction ends.
+CREATE FUNCTION queen.dlq_approve(plan_id uuid, note text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_approve';
+
+COMMENT ON FUNCTION queen.dlq_approve(uuid, text) IS
+'Approves a replay plan that another person has made.
+Example: SELECT queen.dlq_approve(plan_id, ''looked at change 4711'') FROM queen.replay_plans WHERE state = ''planned'';';
+REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
+
+-- functions/replay/dlq_cancel_plan.sql
+
+-- queen.dlq_cancel_plan: ends a replay plan before it is done.
+--
+-- Messages that the plan has already replayed stay in their queues. Approved dead letters that the plan has not
+-- replayed are pending again.
+--
+-- Arguments:
+--   plan_id  Id of the replay plan, which must not have ended yet.
+--   note     A note for the audit log.
+-- Result: The same as in queen.dlq_plan_status.
+-- Errors: QN020 (no such plan); QN021 (the plan has ended); QN023 (the plan has expired).
+-- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
+-- Locks: The plan, then its dead letters, until the transaction ends.
+CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_cancel_plan';
+
+COMMENT ON FUNCTION queen.dlq_cancel_plan(uuid, text) IS
+'Ends a replay plan before it is done. Messages that it has already replayed stay in their queues.
+Example: SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
+REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
+
+-- functions/replay/dlq_effect.sql
+
+-- queen.dlq_effect: tells what dead letters mean for the business, for example how many orders wait.
+--
+-- The function passes the dead letters of each queue to the function that the queue's option deadLetterEffect names:
+--   CREATE FUNCTION shop.effect(messages jsonb) RETURNS TABLE (label text, value text) … SECURITY DEFINER
+-- messages is an array of {"id", "queue", "partition", "consumerGroup", "transactionId", "error", "failedAt", "payload"}. The
+-- payload is null if jsonb cannot represent it, and redacted if the caller may not see it. The function must be SECURITY
+-- DEFINER, so that it runs with the rights of its owner and not with those of the caller. It cannot write.
+--
+-- Arguments:
+--   ids     The dead letters with these ids, as in queen.dlq_plan.
+--   filter  The pending dead letters that match this filter, as in queen.dlq_plan.
+-- Result: At most 10 rows of each function, which gets at most 10000 dead letters. No rows if no queue has the option.
+-- Errors: 42883 (the function does not exist); 42501 (it is not SECURITY DEFINER, or the caller may not call it); those of
+--         queen.dlq_plan for ids and filter; errors of the function itself.
+-- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
-CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
-    RETURNS TABLE (id uuid, later bigint)
-    LANGUAGE sql STABLE ROWS 1000
+CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
+    RETURNS TABLE (label text, value text)
+    LANGUAGE plpgsql VOLATILE ROWS 10
     SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    -- If one partition has nearly all dead letters, the planner expects this of each partition, and would read the whole table.
-    SET enable_seqscan = off
     AS $$
-    WITH place AS MATERIALIZED (
-        SELECT d.partition_id, d.consumer_group, c.committed
-          FROM (SELECT DISTINCT r.partition_id, r.consumer_group
-                  FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
-         CROSS JOIN LATERAL (SELECT w.passed AS committed FROM queen.stored_position w
-                              WHERE w.partition_id = d.partition_id AND w.consumer_group = d.consumer_group
-                                AND NOT w.is_parallel OFFSET 0) c),
-    dead AS (
-        -- Do not join with the ids, because the planner could compare each dead letter with each id.
-        SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,
-               p.committed - r.at_offset
-                     - count(*) FILTER (WHERE r.status <> 'replayed')
-                       OVER (PARTITION BY r.partition_id, r.consumer_group ORDER BY r.at_offset DESC
-                             ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS later
-          FROM place p
-         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
-         CROSS JOIN LATERAL (SELECT w.id, w.partition_id, w.consumer_group, w.at_offset, w.status FROM queen.dead_letter_record w
-                              WHERE w.partition_id = p.partition_id AND w.consumer_group = p.consumer_group OFFSET 0) r
-         WHERE r.at_offset <= p.committed)
-    SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
+DECLARE
+    effect   record;
+    function regprocedure;
+BEGIN
+    -- Select no dead letters if no queue has the option.
+    IF NOT EXISTS (SELECT FROM queen.queues q WHERE q.options ->> 'deadLetterEffect' <> '') THEN
+        RETURN;
+    END IF;
+    FOR effect IN
+        SELECT q.options ->> 'deadLetterEffect' AS name,
+               jsonb_agg(jsonb_build_object(
+                   'id', d.id, 'queue', d.queue, 'partition', d.partition, 'consumerGroup', d.consumer_group,
+                   'transactionId', d.transaction_id, 'error', d.error, 'failedAt', d.failed_at, 'payload', d.payload)) AS messages
+          FROM queen.dlq(ids => queen.dlq_selected(dlq_effect.ids, dlq_effect.filter, 10000), max_rows => 10000,
+                         max_payload_bytes => 33554432) d
+          JOIN queen.queues q ON q.queue = d.queue
+         WHERE q.options ->> 'deadLetterEffect' <> ''
+         GROUP BY 1
+         ORDER BY 1
+    LOOP
+        function := to_regprocedure(effect.name || '(jsonb)');
+        IF function IS NULL THEN
+            RAISE EXCEPTION 'the function %(jsonb) of the option deadLetterEffect does not exist', effect.name
+                  USING ERRCODE = '42883';
+        END IF;
+        IF NOT (SELECT p.prosecdef FROM pg_proc p WHERE p.oid = function) THEN
+            RAISE EXCEPTION 'the function % of the option deadLetterEffect must be SECURITY DEFINER', function
+                  USING ERRCODE = '42501', HINT = format('ALTER FUNCTION %s SECURITY DEFINER', function);
+        END IF;
+        -- The handler makes this block a subtransaction, at whose end PostgreSQL restores the caller's right to write.
+        -- A SET clause of the function would be simpler, but PostgreSQL 16 and later refuse it for this setting.
+        BEGIN
+            SET LOCAL transaction_read_only = on;
+            RETURN QUERY EXECUTE format('SELECT e.label::text, e.value::text FROM %s($1) e (label, value) LIMIT 10', function::oid::regproc)
+                   USING effect.messages;
+        EXCEPTION WHEN OTHERS THEN
+            RAISE;
+        END;
+    END LOOP;
+END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
-'Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
-Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
-REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
+COMMENT ON FUNCTION queen.dlq_effect(uuid[], jsonb) IS
+'Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
+Example: SELECT * FROM queen.dlq_effect(filter => ''{"queue": "orders"}'');';
+REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
 
--- functions/dlq_pause_plan.sql
+-- functions/replay/dlq_pause_plan.sql
 
 -- queen.dlq_pause_plan: pauses a running replay plan.
 --
@@ -2570,27 +3597,7 @@ COMMENT ON FUNCTION queen.dlq_pause_plan(uuid) IS
 Example: SELECT queen.dlq_pause_plan(plan_id) FROM queen.replay_plans WHERE state = ''running'';';
 REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 
--- functions/dlq_payload.sql
-
--- queen.dlq_payload: returns the decrypted payload of a dead letter. Internal: no role may call this function.
---
--- Arguments:
---   payload       The payload as the dead letter stores it.
---   is_encrypted  Whether the stored bytes are encrypted.
--- Result: payload_text is the payload, or the stored text if it cannot be decrypted. payload_json is the payload as
---         jsonb, or NULL if the payload cannot be decrypted or jsonb cannot represent it.
--- Tables: None.
--- Locks: None.
-CREATE FUNCTION queen.dlq_payload(payload bytea, is_encrypted boolean, OUT payload_text text, OUT payload_json jsonb)
-    LANGUAGE c STABLE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_dlq_payload';
-
-COMMENT ON FUNCTION queen.dlq_payload(bytea, boolean) IS
-'Part of other functions: returns the decrypted payload of a dead letter.
-Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;';
-REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
-
--- functions/dlq_plan.sql
+-- functions/replay/dlq_plan.sql
 
 -- queen.dlq_plan: plans a replay of dead letters.
 --
@@ -2785,7 +3792,7 @@ COMMENT ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeri
 Example: SELECT queen.dlq_plan(''warehouse was down'', ''change 4711'', filter => ''{"queue": "orders", "class": "transient"}'', dry_run => true);';
 REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
 
--- functions/dlq_plan_records.sql
+-- functions/replay/dlq_plan_records.sql
 
 -- queen.dlq_plan_records: lists the dead letters of a replay plan, and what happened to their messages.
 --
@@ -2873,7 +3880,7 @@ COMMENT ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) IS
 Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;';
 REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 
--- functions/dlq_plan_status.sql
+-- functions/replay/dlq_plan_status.sql
 
 -- queen.dlq_plan_status: returns the state and the progress of a replay plan.
 --
@@ -2945,91 +3952,7 @@ COMMENT ON FUNCTION queen.dlq_plan_status(uuid) IS
 Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;';
 REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
 
--- functions/dlq_purge.sql
-
--- queen.dlq_purge: deletes all dead letters of a queue.
---
--- The queue name is required, so no call can delete the dead letters of all queues.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Delete only dead letters of this consumer group.
--- Result: The number of deleted dead letters.
--- Errors: QN001 (invalid name).
--- Tables: queen.dead_letter_record (deleted from).
--- Locks: The deleted rows, until the transaction ends.
-CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_dlq_purge';
-
-COMMENT ON FUNCTION queen.dlq_purge(text, text) IS
-'Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
-Example: SELECT queen.dlq_purge(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
-
--- functions/dlq_record_json.sql
-
--- queen.dlq_record_json: returns one dead letter as JSON.
---
--- Arguments:
---   dlq_id         Id of the dead letter.
---   redacted       If true, redact an encrypted payload even if the caller may read it.
---   payload_chars  Return only the beginning of the payload, as in queen.dlq_list_json.
--- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
---         does not exist.
--- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
--- Tables: queen.dead_letter_record, queen.queue (read).
--- Locks: None.
-CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
-    RETURNS text
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_record_json';
-
-COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
-'Returns one dead letter as JSON, or NULL if it does not exist.
-Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
-
--- functions/dlq_repair.sql
-
--- queen.dlq_repair: replays a dead letter with a corrected payload.
---
--- The corrected message is a new message. The new message has its own id, the transaction id repair:<uuid>, and headers
--- with the ids of the original message. The dead letter keeps the original payload and gets the status replayed.
---
--- Arguments:
---   dlq_id        Id of the dead letter, which must be pending or approved. If its queue has requireApproval, another
---                 person must first approve a replay plan for this payload (argument repair of queen.dlq_plan) and
---                 destination. The repair then completes this plan.
---   payload       The new payload, any JSON.
---   reason        Why the payload was changed. Must not be blank.
---   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
---   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
--- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
--- Errors: QN027 (no such dead letter); QN022 (this payload is not approved); 22023 (blank reason); QN002 (payload is
---         NULL or contains "[REDACTED]"); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the
---         destination is encrypted and there is no valid encryption key).
--- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
---         tables of queen.push_batch.
--- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
-CREATE FUNCTION queen.dlq_repair(
-    dlq_id uuid,
-    payload json,
-    reason text,
-    to_queue text DEFAULT NULL,
-    to_partition text DEFAULT NULL
-)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_dlq_repair';
-
-COMMENT ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) IS
-'Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
-Example: SELECT queen.dlq_repair(id, ''{"id": 7, "total": 12}'', ''total was text'') FROM queen.dlq(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLIC;
-
--- functions/dlq_resume_plan.sql
+-- functions/replay/dlq_resume_plan.sql
 
 -- queen.dlq_resume_plan: resumes a paused replay plan.
 --
@@ -3052,7 +3975,7 @@ COMMENT ON FUNCTION queen.dlq_resume_plan(uuid) IS
 Example: SELECT queen.dlq_resume_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
 REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
 
--- functions/dlq_run.sql
+-- functions/replay/dlq_run.sql
 
 -- queen.dlq_run: starts a replay plan.
 --
@@ -3077,154 +4000,7 @@ COMMENT ON FUNCTION queen.dlq_run(uuid) IS
 Example: SELECT queen.dlq_run(plan_id) FROM queen.replay_plans WHERE state = ''approved'';';
 REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 
--- functions/dlq_select.sql
-
--- queen.dlq_select: returns the pending dead letters that a plan or a discard covers. Internal: no role may call it.
---
--- Arguments:
---   of_tenant    Tenant of the dead letters.
---   ids          Return the dead letters with these ids. The function ignores dead letters that do not exist or are not
---                pending.
---   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
---                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
---                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
---                no leaves out dead letters that queen.dlq_overtaken returns.
---   max_records  Return at most this many records.
--- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
--- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
--- Tables: queen.dlq_tally, queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
-    RETURNS TABLE (n bigint, id uuid, consumer_group text)
-    LANGUAGE plpgsql STABLE
-    SET search_path = pg_catalog, pg_temp
-    -- The best index depends on the keys of the filter.
-    SET plan_cache_mode = force_custom_plan
-    SET jit = off
-    AS $$
-#variable_conflict use_column
-DECLARE
-    bad   text;
-    path  jsonpath;
-    kinds uuid[];
-BEGIN
-    IF (ids IS NULL) = (filter IS NULL) THEN
-        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
-    END IF;
-    IF jsonb_typeof(filter) <> 'object' OR filter = '{}' THEN
-        RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
-    END IF;
-    SELECT k.key INTO bad FROM jsonb_each(filter) k
-     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'from', 'to', 'payload', 'overtaken')
-        OR jsonb_typeof(k.value) <> 'string';
-    IF FOUND THEN
-        RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
-              USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, from, to, payload and overtaken.';
-    END IF;
-    IF filter ->> 'overtaken' <> 'no' THEN
-        RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
-    END IF;
-    path := (filter ->> 'payload')::jsonpath;
-    -- Translate these keys into kinds of dead letters, because only the kind has an index.
-    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
-        kinds := ARRAY(
-            SELECT DISTINCT t.kind FROM queen.dlq_tally t
-             WHERE t.tenant = of_tenant
-               AND (filter ->> 'queue' IS NULL OR t.queue = filter ->> 'queue')
-               AND (filter ->> 'consumerGroup' IS NULL OR t.consumer_group = filter ->> 'consumerGroup')
-               AND (filter ->> 'class' IS NULL OR t.failure_class = filter ->> 'class')
-               AND (filter ->> 'code' IS NULL OR t.error_code = filter ->> 'code')
-               AND (filter ->> 'fingerprint' IS NULL OR t.fingerprint = filter ->> 'fingerprint'));
-    END IF;
-    RETURN QUERY
-    WITH matching AS (
-        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
-          FROM queen.dead_letter_record r
-         WHERE r.tenant = of_tenant AND r.status = 'pending'
-           AND (ids IS NULL OR r.id = ANY (ids))
-           AND (kinds IS NULL OR r.kind = ANY (kinds))
-           AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
-           AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
-           AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
-           AND (filter ->> 'code' IS NULL OR r.error_code = filter ->> 'code')
-           AND (filter ->> 'fingerprint' IS NULL OR r.fingerprint = filter ->> 'fingerprint')
-           AND (filter ->> 'from' IS NULL OR r.failed_at >= (filter ->> 'from')::timestamptz)
-           AND (filter ->> 'to' IS NULL OR r.failed_at < (filter ->> 'to')::timestamptz)
-           -- Check the payload last, because this is slow: it has to be decrypted and parsed.
-           AND CASE WHEN path IS NULL THEN true
-                    ELSE coalesce(jsonb_path_query_first(
-                                      (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
-                                  NOT IN ('false', 'null'), false) END
-         -- Only the filter by overtaken needs all dead letters that match the other keys.
-         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END)
-    SELECT row_number() OVER (ORDER BY s.enqueued_at, s.partition_id, s.at_offset, s.id), s.id,
-           s.consumer_group::text
-      FROM (SELECT m.* FROM matching m
-             WHERE filter ->> 'overtaken' IS NULL
-                OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
-             LIMIT max_records) s;
-END
-$$;
-
-COMMENT ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) IS
-'Part of other functions: returns the pending dead letters that match a filter.
-Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, ''{"queue": "orders"}'', 100);';
-REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
-
--- functions/dlq_selected.sql
-
--- queen.dlq_selected: returns the ids of the pending dead letters that a replay plan would contain.
---
--- Arguments:
---   ids          The dead letters with these ids, as in queen.dlq_plan.
---   filter       The pending dead letters that match this filter, as in queen.dlq_plan.
---   max_records  Return at most this many ids.
--- Result: The ids.
--- Errors: 22023 (both or neither of ids and filter; invalid filter).
--- Tables: queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
-    RETURNS uuid[]
-    LANGUAGE sql STABLE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-    SELECT coalesce(array_agg(s.id ORDER BY s.n), '{}') FROM queen.dlq_select(queen.current_tenant(), $1, $2, $3) s
-$$;
-
-COMMENT ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) IS
-'Part of dlq_effect: returns the ids of the pending dead letters that a replay plan would contain.
-Example: SELECT queen.dlq_selected(NULL, ''{"queue": "orders"}'', 100);';
-REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
-
--- functions/dlq_stats.sql
-
--- queen.dlq_stats: returns counts, ages and rates of dead letters, by queue and consumer group.
---
--- Arguments:
---   queue           Return only the row of this queue.
---   consumer_group  Return only the row of this consumer group.
---   window_minutes  Compute rates over this many full minutes and the current minute; 1 to 60.
--- Result: One row for each queue and consumer group that has dead letters, or has got new ones in the last
---         window_minutes.
--- Errors: 22023 (window_minutes is out of range).
--- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
--- Locks: The call never waits for a lock.
-CREATE FUNCTION queen.dlq_stats(
-    queue text DEFAULT NULL,
-    consumer_group text DEFAULT NULL,
-    window_minutes int DEFAULT 10
-)
-    RETURNS SETOF queen.dlq_stat
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
-    AS 'MODULE_PATHNAME', 'queen_dlq_stats';
-
-COMMENT ON FUNCTION queen.dlq_stats(text, text, int) IS
-'Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
-Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats(''orders'');';
-REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
-
--- functions/dlq_widen.sql
+-- functions/replay/dlq_widen.sql
 
 -- queen.dlq_widen: continues a replay plan that has stopped after its canary.
 --
@@ -3249,163 +4025,232 @@ COMMENT ON FUNCTION queen.dlq_widen(uuid) IS
 Example: SELECT queen.dlq_widen(plan_id) FROM queen.replay_plans WHERE state = ''canary_done'';';
 REVOKE ALL ON FUNCTION queen.dlq_widen(uuid) FROM PUBLIC;
 
--- functions/drop_consumer_group.sql
+-- functions/replay/run_replays.sql
 
--- queen.drop_consumer_group: deletes the cursors (positions) and leases of a consumer group.
+-- queen.run_replays: runs the replay plans that have been started.
 --
--- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
--- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
--- are not deleted.
+-- The procedure commits after each batch of messages. The background workers (which need shared_preload_libraries) and
+-- the sidecar, queen's HTTP server, call this procedure automatically, so call it in a loop only if neither of them
+-- runs. Several sessions can call the procedure at the same time: together they keep to each plan's rate, and no
+-- message is replayed twice or lost, even if a call is interrupted.
 --
 -- Arguments:
---   consumer_group   Name of the consumer group.
---   queue            Delete cursors and leases only in this queue. NULL means all queues of the tenant.
---   delete_metadata  Whether to delete the subscription, too.
--- Result: The number of deleted cursors. A group has one cursor for each partition.
--- Errors: QN001 (invalid name).
--- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
--- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.drop_consumer_group(
-    consumer_group text,
-    queue text DEFAULT NULL,
-    delete_metadata boolean DEFAULT true
-)
+--   max_ms       Return after this many milliseconds, or earlier if no plan is running.
+--   all_tenants  If true, run the plans of all tenants instead of those of the session's tenant. Only for roles that
+--                may set queen.tenant.
+--   result       Only returns the result; the value that you pass is ignored.
+-- Result: result: {"handled": number of dead letters that were replayed, failed or skipped, "running": whether there is
+--         more to do}.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
+--         without the right to set queen.tenant).
+-- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
+--         tables of queen.push_batch.
+-- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
+--        waits 50 ms for a lock is undone, and tried again later.
+CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_replays';
+
+COMMENT ON PROCEDURE queen.run_replays(int, boolean, jsonb) IS
+'Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
+Example: CALL queen.run_replays(1000);';
+REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
+
+-- functions/traces/delete_traces.sql
+
+-- queen.delete_traces: deletes old trace events, which consumers wrote with queen.record_trace.
+--
+-- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
+-- example from cron.
+--
+-- Arguments:
+--   older_than  Minimum age of the trace events that are deleted.
+-- Result: The number of deleted trace events.
+-- Errors: 22023 (older_than is NULL).
+-- Tables: queen.trace, queen.trace_name (deleted from).
+-- Locks: The deleted rows, until the transaction ends.
+CREATE FUNCTION queen.delete_traces(older_than interval)
     RETURNS bigint
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
+    AS 'MODULE_PATHNAME', 'queen_delete_traces';
 
-COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean) IS
-'Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
-Example: SELECT queen.drop_consumer_group(''billing'', ''orders'');';
-REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
+COMMENT ON FUNCTION queen.delete_traces(interval) IS
+'Deletes trace events that are older than the interval. Returns their number.
+Example: SELECT queen.delete_traces(interval ''30 days'');';
+REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 
--- functions/drop_queue.sql
+-- functions/traces/record_trace.sql
 
--- queen.drop_queue: deletes a queue with its messages, timers, partitions, consumer groups, leases and dead letters.
+-- queen.record_trace: records a trace event about a message, for example a processing step.
 --
--- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
--- commit creates the queue again, like any first push.
---
--- Arguments:
---   queue  Queue name.
--- Result: true, or false if there is neither a queue nor a timer with this name.
--- Errors: QN001 (invalid name); 22023 (the transaction is REPEATABLE READ or SERIALIZABLE).
--- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
--- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
---        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
---        wait for the call.
-CREATE FUNCTION queen.drop_queue(queue text)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_drop_queue';
-
-COMMENT ON FUNCTION queen.drop_queue(text) IS
-'Deletes a queue with its messages, consumer groups and dead letters. Returns false if there is no such queue.
-Example: SELECT queen.drop_queue(''orders'');';
-REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
-
--- functions/due_json.sql
-
--- queen.due_json: returns for many consumer groups when their next pop may find a message. Made for the sidecar,
--- queen's HTTP server.
---
--- Some messages become available only because time passes, for example when a lease expires, and queen.wait_changes
--- does not report them, because it reports only commits. The function reserves no messages, so another consumer may
--- receive a message first.
+-- A trace event contains the names of queue and partition, and stays stored when they are deleted. The function does
+-- not check that the message exists.
 --
 -- Arguments:
---   watches  A JSON array of [queue, consumer_group] or [queue, consumer_group, partition]. A consumer_group of null
---            means __QUEUE_MODE__; a partition of null means any partition.
--- Result: A JSON array with one element for each watch, in order. 0 means that a pop may find a message now, or that
---         the function cannot exclude it. A number n means that no message will be available in the next n
---         milliseconds, so ask again after this time. null means that no message will become available without a
---         commit, or that the partition does not exist. If the queue or the group does not exist, the result is 0,
---         because the next pop creates it.
--- Errors: 22023 (watches is NULL or not such an array).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
---         (read); queen.group_activity (written, unless the transaction is read-only).
--- Locks: None.
-CREATE FUNCTION queen.due_json(watches text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_due_json';
-
-COMMENT ON FUNCTION queen.due_json(text) IS
-'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
-Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
-REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
-
--- functions/find_messages.sql
-
--- queen.find_messages: finds stored messages by their transaction id or message id, in all partitions.
---
--- Arguments:
---   id        Transaction id or message id.
---   queue     Search only this queue.
---   max_rows  Return at most this many messages, the newest ones.
---   max_ms    Stop after this many milliseconds.
--- Result: partition_ids and offsets of the messages, for queen.messages_at. complete is false if the time was not enough for
---         all partitions.
--- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
--- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
--- Locks: None.
-CREATE FUNCTION queen.find_messages(
-    id text,
-    queue text DEFAULT NULL,
-    max_rows int DEFAULT 20,
-    max_ms int DEFAULT 2000,
-    OUT partition_ids uuid[], OUT offsets bigint[], OUT complete boolean
+--   partition_id    Partition of the message.
+--   transaction_id  Transaction id of the message.
+--   data            Data of the trace event: any JSON, kept byte for byte.
+--   consumer_group  The consumer group that records the trace event.
+--   event_type      Kind of the trace event, chosen by the caller. The rules for queue names apply.
+--   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
+--                   queue names apply. Repeated names are stored only once.
+-- Result: Id of the trace event.
+-- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
+--         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+-- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
+-- Locks: No other call waits for the locks of this call.
+CREATE FUNCTION queen.record_trace(
+    partition_id uuid,
+    transaction_id text,
+    data json,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    event_type text DEFAULT 'info',
+    trace_names text[] DEFAULT NULL
 )
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
-    AS 'MODULE_PATHNAME', 'queen_find_messages';
+    RETURNS uuid
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_record_trace';
 
-COMMENT ON FUNCTION queen.find_messages(text, text, int, int) IS
-'Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
-Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
-REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
+COMMENT ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) IS
+'Records a trace event about a message, for example a processing step. Returns the id of the event.
+Example: SELECT queen.record_trace(partition_id, transaction_id, ''{"step": "paid"}'', trace_names => ARRAY[''order-1'']) FROM queen.pop(''orders'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) FROM PUBLIC;
 
--- functions/find_names.sql
+-- functions/traces/trace_names.sql
 
--- queen.find_names: finds queues, consumer groups and partitions whose names begin with a text.
+-- queen.trace_names: lists the names of trace events, the most recently used first.
+--
+-- The cost grows with the number of names, and with the number of events that have the returned names.
 --
 -- Arguments:
---   prefix    The beginning of the name. Upper and lower case are the same, except for partitions.
---   max_rows  Return at most this many names of each kind.
--- Result: {"queues": [name], "groups": [{"queue", "group"}], "partitions": [{"queue", "partition", "partitionId"}]}, sorted by
---         name.
--- Tables: queen.queue, queen.subscription, queen.partition (read).
+--   max_rows  Return at most this many rows.
+--   skip      Skip this many rows first.
+--   name      Return only the row of this name.
+-- Result: One row for each name, with the number of its trace events, the number of their messages, and the time of the
+--         last event. total is the number of all names, and is the same in each row.
+-- Errors: 22023 (max_rows or skip is negative).
+-- Tables: queen.trace_name (read).
 -- Locks: None.
-CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
-    RETURNS json
-    LANGUAGE sql STABLE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    AS $$
-    WITH own AS MATERIALIZED (SELECT q.qid, q.name FROM queen.queue q WHERE q.tenant = queen.current_tenant())
-    SELECT json_build_object(
-               'queues', (SELECT coalesce(json_agg(f.name ORDER BY f.name), '[]')
-                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower($1))
-                                   ORDER BY q.name LIMIT $2) f),
-               'groups', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'group', f.name) ORDER BY f.name, f.queue), '[]')
-                            FROM (SELECT q.name AS queue, s.name FROM own q JOIN queen.subscription s ON s.qid = q.qid
-                                   WHERE starts_with(lower(s.name), lower($1)) ORDER BY s.name, q.name LIMIT $2) f),
-               'partitions', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'partition', f.name, 'partitionId', f.partition_id)
-                                                       ORDER BY f.name, f.queue), '[]')
-                                FROM (SELECT q.name AS queue, p.name, p.partition_id
-                                        FROM own q
-                                       -- The last character of Unicode ends the range, so that the index finds the names.
-                                       CROSS JOIN LATERAL (SELECT p.name, p.partition_id FROM queen.partition p
-                                                            WHERE p.qid = q.qid AND p.name >= $1 AND p.name < $1 || chr(1114111)
-                                                            ORDER BY p.name LIMIT $2) p
-                                       ORDER BY p.name, q.name LIMIT $2) f))
-$$;
+CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
+    RETURNS TABLE (trace_name text, trace_count bigint, message_count bigint, last_seen_at timestamptz, total bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50
+    AS 'MODULE_PATHNAME', 'queen_trace_names';
 
-COMMENT ON FUNCTION queen.find_names(text, int) IS
-'Finds queues, consumer groups and partitions whose names begin with a text.
-Example: SELECT queen.find_names(''ord'');';
-REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
+COMMENT ON FUNCTION queen.trace_names(int, int, text) IS
+'Lists the names of trace events with counts, the most recently used first.
+Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();';
+REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
 
--- functions/finish_restore.sql
+-- functions/traces/traces.sql
+
+-- queen.traces: returns the trace events of one message, oldest first.
+--
+-- Arguments:
+--   partition_id    Partition of the message, even if it no longer exists.
+--   transaction_id  Transaction id of the message.
+-- Result: One row for each trace event.
+-- Errors: 22023 (an argument is NULL).
+-- Tables: queen.trace (read).
+-- Locks: None.
+CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
+    RETURNS SETOF queen.trace_event
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_traces';
+
+COMMENT ON FUNCTION queen.traces(uuid, text) IS
+'Returns the trace events of one message, oldest first.
+Example: SELECT t.* FROM queen.partitions p, queen.traces(p.partition_id, ''order-1'') t WHERE p.queue = ''orders'';';
+REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
+
+-- functions/traces/traces_by_name.sql
+
+-- queen.traces_by_name: returns the trace events with one name, newest first.
+--
+-- The events can belong to different messages. The order is stable, so you can get the next page with skip.
+--
+-- Arguments:
+--   name      The trace name, compared by bytes.
+--   max_rows  Return at most this many rows.
+--   skip      Skip this many rows first.
+-- Result: One row for each trace event.
+-- Errors: 22023 (name is NULL, or max_rows or skip is negative).
+-- Tables: queen.trace, queen.trace_name (read).
+-- Locks: None.
+CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
+    RETURNS SETOF queen.trace_event
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_traces_by_name';
+
+COMMENT ON FUNCTION queen.traces_by_name(text, int, int) IS
+'Returns the trace events with one name, newest first.
+Example: SELECT created_at, queue, transaction_id, event_type, data FROM queen.traces_by_name(''order-1'');';
+REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
+
+-- functions/maintain/compatibility.sql
+
+-- queen.compatibility: returns the earlier release whose behaviour this database has.
+--
+-- Result: '0.0.1', or NULL for the current behaviour.
+-- Errors: None.
+-- Tables: queen.compatible_release (read).
+-- Locks: None.
+CREATE FUNCTION queen.compatibility()
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_compatibility';
+
+COMMENT ON FUNCTION queen.compatibility() IS
+'Returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
+Example: SELECT queen.compatibility();';
+REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
+
+-- functions/maintain/current_tenant.sql
+
+-- queen.current_tenant: returns the tenant of this session.
+--
+-- Sessions see only the queues of their tenant. Use this function instead of current_setting(), because calling it
+-- loads the library, and PostgreSQL checks only then whether the session may set queen.tenant.
+--
+-- Result: The setting queen.tenant, or 00000000-0000-0000-0000-000000000001 if it is empty.
+-- Errors: 22P02 (the setting is not a UUID).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.current_tenant()
+    RETURNS uuid
+    LANGUAGE c STABLE PARALLEL SAFE
+    AS 'MODULE_PATHNAME', 'queen_current_tenant';
+
+COMMENT ON FUNCTION queen.current_tenant() IS
+'Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
+Example: SELECT queen.current_tenant();';
+REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
+
+-- functions/maintain/decode_segment.sql
+
+-- queen.decode_segment: decodes one stored segment (a compressed group of messages), for inspection and repair.
+--
+-- The table queen.segment contains the segments. The function checks the format version, the tables and the checksum
+-- before it returns messages. Only queen_admin may call this function, because forged bytes could make it use a lot of
+-- memory.
+--
+-- Arguments:
+--   segment  The bytes of the segment.
+-- Result: The messages in the segment, in order. If segment is NULL, there are no rows.
+-- Errors: QN011 (damaged segment; the error names the place); QN012 (unknown segment format); 22023 (the uncompressed
+--         size exceeds queen.max_payload_bytes plus 32 MiB, but queen never writes such a segment).
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.decode_segment(segment bytea)
+    RETURNS SETOF queen.frame
+    LANGUAGE c IMMUTABLE STRICT PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_decode_segment';
+
+COMMENT ON FUNCTION queen.decode_segment(bytea) IS
+'Decodes the bytes of one stored segment. A damaged segment raises an error that names the place of the damage.
+Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables';
+REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
+
+-- functions/maintain/finish_restore.sql
 
 -- queen.finish_restore: accepts the extension's tables as they are, so that background work runs again. Only for superusers.
 --
@@ -3426,58 +4271,7 @@ COMMENT ON FUNCTION queen.finish_restore() IS
 Example: SELECT queen.finish_restore();';
 REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
 
--- functions/flush.sql
-
--- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
---
--- After the call, the transaction can read its own messages, and its commit is shorter. But the partitions stay locked
--- until the transaction ends, as after queen.push_batch.
---
--- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
--- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
--- Tables: The same as in queen.push_batch.
--- Locks: The same as in queen.push_batch.
-CREATE FUNCTION queen.flush()
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_flush';
-
-COMMENT ON FUNCTION queen.flush() IS
-'Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
-Keeps their partitions locked until the transaction ends.
-Example: SELECT queen.flush();';
-REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
-
--- functions/group_lag.sql
-
--- queen.group_lag: returns how far the consumer groups of a queue are behind.
---
--- The function reads each partition once for all groups.
---
--- Arguments:
---   queue           Queue name.
---   prefix          List only partitions whose name begins with this text in the column partition_ids.
---   max_partitions  List at most this many partitions for each group.
---   band            List only partitions that distribution counts at this place, from 0.
--- Result: One row for each consumer group, or one row with consumer_group NULL if the queue has none. distribution contains
---         seven numbers of partitions that the group reads: those without unsettled messages, and those whose oldest unsettled
---         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
---         partitions in which the group is furthest behind, and then those that were written last.
--- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
--- Locks: None.
-CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
-    RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
-                   partition_ids uuid[])
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
-    AS 'MODULE_PATHNAME', 'queen_group_lag';
-
-COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS
-'Returns how far the consumer groups of a queue are behind, and in how many partitions.
-Example: SELECT consumer_group, pending, distribution FROM queen.group_lag(''orders'');';
-REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
-
--- functions/help.sql
+-- functions/maintain/help.sql
 
 -- queen.help: lists the functions and views of the extension by task, or describes one of them.
 --
@@ -3589,7 +4383,276 @@ COMMENT ON FUNCTION queen.help(text) IS
 Example: SELECT queen.help(''push'');';
 REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 
--- functions/history.sql
+-- functions/maintain/maintain.sql
+
+-- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
+--
+-- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
+-- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
+-- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
+-- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
+-- all tenants for lost delivery hints.
+--
+-- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
+--         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
+--         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
+--         warning.
+-- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
+--         (written, deleted from).
+-- Locks: Pushes, pops and acks never wait for the locks of this call.
+CREATE FUNCTION queen.maintain()
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
+    AS 'MODULE_PATHNAME', 'queen_maintain';
+
+COMMENT ON FUNCTION queen.maintain() IS
+'Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
+Example: SELECT queen.maintain();';
+REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
+
+-- functions/maintain/oldest_transaction.sql
+
+-- queen.oldest_transaction: returns how long the transaction has been running that holds the oldest snapshot.
+--
+-- While a transaction holds a snapshot, vacuum cannot remove rows that were deleted since, so queen's tables grow. The
+-- function sees the transactions of all users, which the view pg_stat_activity hides from ordinary logins.
+--
+-- Result: The time since the transaction began. NULL if there is none.
+-- Locks: None.
+CREATE FUNCTION queen.oldest_transaction()
+    RETURNS interval
+    LANGUAGE sql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT clock_timestamp() - t.since
+      FROM (SELECT a.xact_start AS since, a.backend_xmin AS xmin FROM pg_stat_activity a
+             WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
+             UNION ALL
+            SELECT p.prepared, p.transaction FROM pg_prepared_xacts p) t
+     ORDER BY age(t.xmin) DESC, t.since
+     LIMIT 1
+$$;
+
+COMMENT ON FUNCTION queen.oldest_transaction() IS
+'Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
+Example: SELECT queen.oldest_transaction();';
+REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
+
+-- functions/maintain/run_maintenance.sql
+
+-- queen.run_maintenance: applies retention and removes unused rows, in short transactions, but only the work that is
+-- necessary now.
+--
+-- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work
+-- automatically. Call the function in a loop only if neither background workers nor a sidecar run. All callers share
+-- one schedule: they process all queues and tenants every 30 seconds, or less often if this takes longer than 1.5
+-- seconds. The function does nothing if queen.automatic_maintenance is off. To do all work at once, use queen.maintain,
+-- which does not remove partitions without messages.
+--
+-- Arguments:
+--   max_ms  Return after this many milliseconds, or earlier if there is no more work.
+--   result  Only returns the result; the value that you pass is ignored.
+-- Result: result is {"nextMs": milliseconds until the next work is necessary}. 0 means that there is more work now.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
+-- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
+CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_run_maintenance';
+
+COMMENT ON PROCEDURE queen.run_maintenance(int, jsonb) IS
+'Applies retention and removes unused rows, in short transactions. Not allowed inside a transaction block.
+Example: CALL queen.run_maintenance();';
+REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
+
+-- functions/maintain/set_compatibility.sql
+
+-- queen.set_compatibility: gives this database the behaviour of release 0.0.1, or the current one.
+--
+-- The choice applies to all tenants, and to all sessions from the commit on. Existing queues keep their options.
+--
+-- Arguments:
+--   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
+-- Result: The same as in queen.compatibility.
+-- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
+-- Tables: queen.compatible_release (inserted, deleted).
+-- Locks: May wait for another transaction that has called this function.
+CREATE FUNCTION queen.set_compatibility(release text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_set_compatibility';
+
+COMMENT ON FUNCTION queen.set_compatibility(text) IS
+'Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
+Example: SELECT queen.set_compatibility(NULL);';
+REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
+
+-- functions/maintain/verify.sql
+
+-- queen.verify: checks all stored data for damage.
+--
+-- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
+-- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
+-- pops would not find. It also reports a restore that is not complete. The function changes nothing. Pushes, pops and
+-- acks can continue during the call.
+--
+-- Arguments:
+--   queue  Check only this queue.
+-- Result: One row for each problem. No rows if everything is correct. base_offset is the first offset of the affected
+--         segment, or NULL if the problem is not in a segment.
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
+    RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_verify';
+
+COMMENT ON FUNCTION queen.verify(text) IS
+'Checks the stored data. Returns one row for each problem, and none if everything is correct.
+Example: SELECT * FROM queen.verify(''orders'');';
+REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
+
+-- functions/console/dlq_list_json.sql
+
+-- queen.dlq_list_json: does the same as queen.dlq_list, but returns one JSON text.
+--
+-- Arguments:
+--   queue           Return only dead letters of this queue.
+--   consumer_group  Return only dead letters of this consumer group.
+--   failure_class   Return only dead letters of this class.
+--   error_code      Return only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Return only dead letters with this fingerprint.
+--   status          Return only dead letters with this status. all means every status; NULL means pending and
+--                   approved.
+--   from            Return only dead letters whose message failed at or after this time.
+--   to              Return only dead letters whose message failed before this time.
+--   after           The value of next on the previous page. NULL returns the first page.
+--   max_rows        Return at most this many dead letters.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   payload_chars   If not NULL, replace the key data by payloadText, a string with at most this many characters of the
+--                   payload, and payloadBytes, the length of the whole payload.
+-- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
+--         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
+-- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Tables: The same as in queen.dlq_list.
+-- Locks: The same as in queen.dlq_list.
+CREATE FUNCTION queen.dlq_list_json(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    redacted boolean DEFAULT false,
+    payload_chars int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
+
+COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
+'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
+Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
+REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
+
+-- functions/console/dlq_record_json.sql
+
+-- queen.dlq_record_json: returns one dead letter as JSON.
+--
+-- Arguments:
+--   dlq_id         Id of the dead letter.
+--   redacted       If true, redact an encrypted payload even if the caller may read it.
+--   payload_chars  Return only the beginning of the payload, as in queen.dlq_list_json.
+-- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
+--         does not exist.
+-- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
+-- Tables: queen.dead_letter_record, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_record_json';
+
+COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
+'Returns one dead letter as JSON, or NULL if it does not exist.
+Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
+
+-- functions/console/find_names.sql
+
+-- queen.find_names: finds queues, consumer groups and partitions whose names begin with a text.
+--
+-- Arguments:
+--   prefix    The beginning of the name. Upper and lower case are the same, except for partitions.
+--   max_rows  Return at most this many names of each kind.
+-- Result: {"queues": [name], "groups": [{"queue", "group"}], "partitions": [{"queue", "partition", "partitionId"}]}, sorted by
+--         name.
+-- Tables: queen.queue, queen.subscription, queen.partition (read).
+-- Locks: None.
+CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
+    RETURNS json
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+    WITH own AS MATERIALIZED (SELECT q.qid, q.name FROM queen.queue q WHERE q.tenant = queen.current_tenant())
+    SELECT json_build_object(
+               'queues', (SELECT coalesce(json_agg(f.name ORDER BY f.name), '[]')
+                            FROM (SELECT q.name FROM own q WHERE starts_with(lower(q.name), lower($1))
+                                   ORDER BY q.name LIMIT $2) f),
+               'groups', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'group', f.name) ORDER BY f.name, f.queue), '[]')
+                            FROM (SELECT q.name AS queue, s.name FROM own q JOIN queen.subscription s ON s.qid = q.qid
+                                   WHERE starts_with(lower(s.name), lower($1)) ORDER BY s.name, q.name LIMIT $2) f),
+               'partitions', (SELECT coalesce(json_agg(json_build_object('queue', f.queue, 'partition', f.name, 'partitionId', f.partition_id)
+                                                       ORDER BY f.name, f.queue), '[]')
+                                FROM (SELECT q.name AS queue, p.name, p.partition_id
+                                        FROM own q
+                                       -- The last character of Unicode ends the range, so that the index finds the names.
+                                       CROSS JOIN LATERAL (SELECT p.name, p.partition_id FROM queen.partition p
+                                                            WHERE p.qid = q.qid AND p.name >= $1 AND p.name < $1 || chr(1114111)
+                                                            ORDER BY p.name LIMIT $2) p
+                                       ORDER BY p.name, q.name LIMIT $2) f))
+$$;
+
+COMMENT ON FUNCTION queen.find_names(text, int) IS
+'Finds queues, consumer groups and partitions whose names begin with a text.
+Example: SELECT queen.find_names(''ord'');';
+REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
+
+-- functions/console/group_lag.sql
+
+-- queen.group_lag: returns how far the consumer groups of a queue are behind.
+--
+-- The function reads each partition once for all groups.
+--
+-- Arguments:
+--   queue           Queue name.
+--   prefix          List only partitions whose name begins with this text in the column partition_ids.
+--   max_partitions  List at most this many partitions for each group.
+--   band            List only partitions that distribution counts at this place, from 0.
+-- Result: One row for each consumer group, or one row with consumer_group NULL if the queue has none. distribution contains
+--         seven numbers of partitions that the group reads: those without unsettled messages, and those whose oldest unsettled
+--         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
+--         partitions in which the group is furthest behind, and then those that were written last.
+-- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
+    RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
+                   partition_ids uuid[])
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
+    AS 'MODULE_PATHNAME', 'queen_group_lag';
+
+COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS
+'Returns how far the consumer groups of a queue are behind, and in how many partitions.
+Example: SELECT consumer_group, pending, distribution FROM queen.group_lag(''orders'');';
+REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
+
+-- functions/console/history.sql
 
 -- queen.history: returns how many messages were pushed and processed in the past, and how far consumer groups were behind.
 --
@@ -3669,137 +4732,7 @@ COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
 Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
 
--- functions/hold_reason.sql
-
--- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
--- src/tables/hold.rs calls this function.
---
--- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
---
--- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
---         loaded yet) or sequence (subject is one that is behind the stored ids).
--- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
---         queen.parallel_cursor, queen.delivery (read).
--- Locks: None.
-CREATE FUNCTION queen.hold_reason()
-    RETURNS TABLE (sign text, subject text)
-    LANGUAGE plpgsql VOLATILE ROWS 1
-    SET search_path = pg_catalog, pg_temp
-    SET enable_seqscan = off
-    SET jit = off
-    AS $$
-BEGIN
-    RETURN QUERY
-    SELECT 'subscription', s.subname::text
-      FROM pg_subscription_rel r
-      JOIN pg_subscription s ON s.oid = r.srsubid
-     WHERE (SELECT c.relnamespace FROM pg_class c WHERE c.oid = r.srrelid) = 'queen'::regnamespace
-     LIMIT 1;
-    IF FOUND THEN
-        RETURN;
-    END IF;
-
-    -- A dump has the tables of the release that wrote it. So expect a release's tables only if one of them, or a later one,
-    -- has been loaded.
-    RETURN QUERY
-    WITH dumped AS (
-        SELECT r.release, t.name, t.name IN (SELECT l.name FROM queen.restored_table l) AS is_loaded
-          FROM (VALUES ('{0,0,1}'::int[], '{cursor, dead_letter_record, dlq_event, dlq_tally, dlq_tally_filed, dropped_duplicate,
-                                            partition, queue, ready, replay_item, replay_plan, segment, subscription,
-                                            transaction_id, trimmed}'::text[]),
-                       ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
-                       ('{0,2,0}', '{compatible_release, first_wait, version_history}')) r(release, names)
-         CROSS JOIN unnest(r.names) t(name))
-    SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
-      FROM dumped d
-     WHERE NOT d.is_loaded AND d.release <= (SELECT max(l.release) FROM dumped l WHERE l.is_loaded)
-    HAVING count(*) > 0;
-    IF FOUND THEN
-        RETURN;
-    END IF;
-
-    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
-    -- They load the positions of groups before any table that has a sequence.
-    RETURN QUERY
-    SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
-     WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
-     UNION ALL
-    SELECT 'sequence', 'partition_pid_seq' FROM queen.partition_pid_seq s
-     WHERE s.last_value + s.is_called::int <= (SELECT max(t.pid) FROM queen.partition t)
-     UNION ALL
-    SELECT 'sequence', 'dlq_event_seq_seq' FROM queen.dlq_event_seq_seq s
-     WHERE s.last_value + s.is_called::int <= (SELECT max(t.seq) FROM queen.dlq_event t)
-     UNION ALL
-    SELECT 'sequence', 'subscription_gid_seq' FROM queen.subscription_gid_seq s
-     WHERE CASE WHEN s.is_called THEN s.last_value < (SELECT max(t.gid) FROM queen.subscription t)
-                ELSE EXISTS (SELECT FROM queen.subscription t WHERE t.gid >= s.last_value)
-                  OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
-                  OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
-                  OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
-     LIMIT 1;
-END
-$$;
-
-COMMENT ON FUNCTION queen.hold_reason() IS
-'Part of background work: looks for signs of a restore or of a logical subscription.
-Example: SELECT * FROM queen.hold_reason();';
-REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
-
--- functions/maintain.sql
-
--- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
---
--- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
--- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
--- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
--- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
--- all tenants for lost delivery hints.
---
--- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
---         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
---         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
---         warning.
--- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
---         (written, deleted from).
--- Locks: Pushes, pops and acks never wait for the locks of this call.
-CREATE FUNCTION queen.maintain()
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
-    AS 'MODULE_PATHNAME', 'queen_maintain';
-
-COMMENT ON FUNCTION queen.maintain() IS
-'Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
-Example: SELECT queen.maintain();';
-REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
-
--- functions/message.sql
-
--- queen.message: returns one stored message by its transaction id.
---
--- If several messages have this transaction id, the function returns the newest message.
---
--- Arguments:
---   partition_id    Partition of the message.
---   transaction_id  Transaction id of the message.
---   jsonb_payload   If false, the column payload is NULL. payload_text always has the payload.
---   redacted        If true, redact the message as queen.messages does.
--- Result: The message, as in queen.messages. NULL if the message does not exist.
--- Errors: QN011 (damaged segment); QN012 (unknown segment format).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.transaction_id, queen.subscription,
---         queen.cursor, queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.message(partition_id uuid, transaction_id text, jsonb_payload boolean DEFAULT true,
-                              redacted boolean DEFAULT false)
-    RETURNS queen.stored_message
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_message';
-
-COMMENT ON FUNCTION queen.message(uuid, text, boolean, boolean) IS
-'Returns one stored message by its transaction id, or NULL if it does not exist.
-Example: SELECT (queen.message(partition_id, ''order-1'')).* FROM queen.partitions WHERE queue = ''orders'';';
-REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
-
--- functions/message_groups.sql
+-- functions/console/message_groups.sql
 
 -- queen.message_groups: returns the state of each consumer group for one message.
 --
@@ -3856,7 +4789,7 @@ COMMENT ON FUNCTION queen.message_groups(uuid, bigint) IS
 Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 
--- functions/message_life.sql
+-- functions/console/message_life.sql
 
 -- queen.message_life: returns what is known about one message: its content, the state of each consumer group, its dead
 -- letters, replays and traces.
@@ -4003,846 +4936,7 @@ COMMENT ON FUNCTION queen.message_life(uuid, bigint, boolean) IS
 Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 
--- functions/messages.sql
-
--- queen.messages: lists stored messages, newest first.
---
--- The function returns all stored messages, consumed or not. Its cost grows with the number of messages that it has to
--- decode, so pass a queue and a time range if many messages are stored.
---
--- Arguments:
---   queue              Return only messages of this queue.
---   partition          Return only messages of partitions with this name.
---   "from"             Return only messages stored at or after this time.
---   "to"               Return only messages stored before this time.
---   status             Return only messages with this status: pending, processing, completed or dead_letter. A message
---                      is completed when all named consumer groups have settled it. The group __QUEUE_MODE__ counts
---                      only if there is no named group.
---   max_rows           Return at most this many rows. NULL means all. If the default limit leaves out messages, a
---                      NOTICE says so.
---   skip               Skip this many rows first.
---   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false saves
---                      time and memory, because the payload is not converted to jsonb.
---   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
---   partition_ids      Return only messages of the partitions with these ids. The cost does not depend on the number of
---                      other partitions in the queue.
---   redacted           If true, redact the payload and the headers as in dead letters of the queue, if its option
---                      deadLetterPayload is redact or encrypt.
---   after              Return only the messages that come after this one in the list: its page_cursor.
---   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
---                      payload_bytes is the length of the whole payload.
--- Result: One row for each message.
--- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
---         (unknown segment format).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
---         queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.messages(
-    queue text DEFAULT NULL,
-    partition text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    status text DEFAULT NULL,
-    max_rows int DEFAULT 200,
-    skip int DEFAULT 0,
-    jsonb_payload boolean DEFAULT true,
-    max_payload_bytes int DEFAULT NULL,
-    partition_ids uuid[] DEFAULT NULL,
-    redacted boolean DEFAULT false,
-    after text DEFAULT NULL,
-    payload_chars int DEFAULT NULL
-)
-    RETURNS SETOF queen.stored_message
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 200
-    AS 'MODULE_PATHNAME', 'queen_messages';
-
-COMMENT ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) IS
-'Lists stored messages with their payloads, newest first, without consuming them.
-Example: SELECT * FROM queen.messages(''orders'', "from" => now() - interval ''1 hour'') WHERE payload @> ''{"id": 1}'';';
-REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) FROM PUBLIC;
-
--- functions/messages_at.sql
-
--- queen.messages_at: returns the messages with these offsets.
---
--- Use this function to read the messages that queen.search_messages, queen.find_messages or queen.tail_messages has found.
---
--- Arguments:
---   partition_ids      The partition of each message.
---   offsets            The offset of each message.
---   redacted           If true, redact the messages as queen.messages does.
---   payload_chars      Return at most this many characters of each payload. If a payload is cut, the column payload is NULL.
---                      payload_bytes is the length of the whole payload.
---   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload.
---   max_payload_bytes  Return at most this many bytes of payloads. In later rows, payload and payload_text are NULL.
--- Result: One row for each message that exists, in no particular order.
--- Errors: 22023 (the arrays are NULL or have different lengths, or payload_chars or max_payload_bytes is negative); QN011 (damaged segment);
---         QN012 (unknown segment format).
--- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.messages_at(
-    partition_ids uuid[],
-    offsets bigint[],
-    redacted boolean DEFAULT false,
-    payload_chars int DEFAULT NULL,
-    jsonb_payload boolean DEFAULT true,
-    max_payload_bytes int DEFAULT NULL
-)
-    RETURNS SETOF queen.stored_message
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_messages_at';
-
-COMMENT ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) IS
-'Returns the messages with these partition ids and offsets, without consuming them.
-Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
-REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) FROM PUBLIC;
-
--- functions/nack.sql
-
--- queen.nack: reports that a consumer could not process a message.
---
--- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
--- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
--- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
--- So process a batch in order, and complete the earlier messages before the call.
---
--- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
---
--- Arguments:
---   lease_id        The lease_id that queen.pop returned.
---   transaction_id  Transaction id of the message that failed.
---   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
---   status          failed, retry or dlq, as in queen.ack.
---   reason          A short word for the cause of the failure, which the dead letter will contain.
---   delay           Time until the message is delivered again, whatever retryLimit is. With the status retry, no
---                   failure is counted. In an ordered partition, later messages wait, too. NULL means that the queue's
---                   options decide. The status dlq ignores the delay.
--- Result: One row. success is false if the lease has ended or expired.
--- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
---         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
---         segment); QN012 (unknown segment format).
--- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
---         queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.nack(
-    lease_id uuid,
-    transaction_id text,
-    error text DEFAULT NULL,
-    status text DEFAULT 'failed',
-    reason text DEFAULT NULL,
-    delay interval DEFAULT NULL
-)
-    RETURNS queen.ack_result
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
-    AS 'MODULE_PATHNAME', 'queen_nack';
-
-COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
-'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
-With a delay, queen delivers it again after that time, whatever retryLimit is.
-In an ordered partition, first acknowledge the messages before the failed one.
-Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
-REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
-
--- functions/next.sql
-
--- queen.next: completes the messages of a lease, waits for new messages, and delivers them, in one call.
---
--- A consumer needs only this procedure: it passes the lease that it has received from the previous call. The messages of
--- this lease are completed in the transaction that delivers the next messages. Before the next call, report failed
--- messages with queen.nack; the next call then completes the others. In an ordered partition, a failure ends the lease, so
--- first complete the messages before the failed one with queen.ack.
---
--- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
--- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
--- per message than a pop for each message.
---
--- Arguments:
---   queue           The same as in queen.pop.
---   consumer_group  The same as in queen.pop.
---   lease_id        The lease whose messages to complete, or NULL.
---   messages        Only returns the result; the value that you pass is ignored.
---   completed       Only returns the result; the value that you pass is ignored.
---   batch           Return at most this many messages, over all partitions; at least 1.
---   lease_seconds   The same as in queen.pop.
---   timeout_ms      Wait at most this many milliseconds for a message.
---   gather_ms       Let messages gather for this many milliseconds, 0 to 999. 0, or a batch of 1, delivers each message at once.
---                   NULL means 4, or 2 if the previous call has returned at least 8 messages.
--- Result: lease_id is the lease of the delivered messages, or NULL if there was no message. messages is a JSON array with
---         an object for each message, which has partition, partition_id, offset, message_id, transaction_id, payload,
---         headers, created_at, delivery_attempt and failures, as in type queen.message. completed is the number of
---         messages that the call has completed: 0 if the lease had ended or expired, and NULL without a lease.
--- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
---         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
--- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
--- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
-CREATE PROCEDURE queen.next(
-    queue text,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    INOUT lease_id uuid DEFAULT NULL,
-    INOUT messages json DEFAULT NULL,
-    INOUT completed bigint DEFAULT NULL,
-    batch int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    timeout_ms int DEFAULT 30000,
-    gather_ms int DEFAULT NULL
-)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_next';
-
-COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
-'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
-Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
-Not allowed inside a transaction block.
-Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
-REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
-
--- functions/note_restore.sql
-
--- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
--- function.
---
--- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
--- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
--- deleted first.
---
--- Tables: queen.restored_table (written, deleted from).
--- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
-CREATE FUNCTION queen.note_restore()
-    RETURNS trigger
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_note_restore';
-
-COMMENT ON FUNCTION queen.note_restore() IS
-'Part of the extension''s tables: records which of them a restore has loaded. A trigger function, not to be called.
-Example: SELECT name FROM queen.restored_table;';
-REVOKE ALL ON FUNCTION queen.note_restore() FROM PUBLIC;
-
--- Each table that hold_reason waits for has this trigger. The condition leaves out queen's own inserts, also those during a
--- COPY into an application's table. processed_message, trace and trace_name have no trigger: consumers insert into them all
--- the time, and no background work depends on their rows.
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.compatible_release FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.count_history FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.cursor FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.dead_letter_record FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.delivery FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_event FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.partition FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.queue FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.ready FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_item FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_plan FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.segment FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.timer FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.transaction_id FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.trimmed FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STATEMENT
-    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
-
--- functions/offset_before.sql
-
--- queen.offset_before: returns the offset of the last message in a partition that was stored before a given time. The
--- views use this function.
---
--- The views call the function for consumer groups that have not popped from the partition yet. The function uses binary
--- search, because storage times rise with the offsets. With a subquery instead of a function, the planner would expect
--- a thousand times as many rows, and spend more time on JIT compilation than on the query.
---
--- Arguments:
---   of_pid    Internal id of the partition.
---   low       Offset of a message that was stored before start_at.
---   high      Offset of a later message that was stored at or after start_at.
---   start_at  The given time.
--- Result: The offset of this message, or low if the partition belongs to another tenant.
--- Tables: queen.segment, queen.partition, queen.queue (read).
--- Locks: None.
-CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
-    RETURNS bigint
-    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-DECLARE
-    middle record;
-BEGIN
-    IF NOT EXISTS (SELECT FROM queen.partition p JOIN queen.queue q ON q.qid = p.qid
-                    WHERE p.pid = of_pid AND q.tenant = queen.current_tenant()) THEN
-        RETURN low;
-    END IF;
-    WHILE high - low > 1 LOOP
-        SELECT s.base, s.frames, s.created_at INTO middle
-          FROM queen.segment s
-         WHERE s.pid = of_pid AND s.base <= low + (high - low) / 2
-         ORDER BY s.base DESC LIMIT 1;
-        EXIT WHEN NOT FOUND;
-        IF middle.created_at < start_at THEN
-            low := middle.base + middle.frames - 1;
-        ELSE
-            high := middle.base;
-        END IF;
-    END LOOP;
-    RETURN low;
-END
-$$;
-
-COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
-'Part of the views: returns the offset of the last message of a partition that was stored before a given time.
-Example: SELECT queen.offset_before(1, -1, 100, now());';
-REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
-
--- functions/oldest_transaction.sql
-
--- queen.oldest_transaction: returns how long the transaction has been running that holds the oldest snapshot.
---
--- While a transaction holds a snapshot, vacuum cannot remove rows that were deleted since, so queen's tables grow. The
--- function sees the transactions of all users, which the view pg_stat_activity hides from ordinary logins.
---
--- Result: The time since the transaction began. NULL if there is none.
--- Locks: None.
-CREATE FUNCTION queen.oldest_transaction()
-    RETURNS interval
-    LANGUAGE sql VOLATILE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-    SELECT clock_timestamp() - t.since
-      FROM (SELECT a.xact_start AS since, a.backend_xmin AS xmin FROM pg_stat_activity a
-             WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
-             UNION ALL
-            SELECT p.prepared, p.transaction FROM pg_prepared_xacts p) t
-     ORDER BY age(t.xmin) DESC, t.since
-     LIMIT 1
-$$;
-
-COMMENT ON FUNCTION queen.oldest_transaction() IS
-'Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
-Example: SELECT queen.oldest_transaction();';
-REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
-
--- functions/partition_list.sql
-
--- queen.partition_list: lists the partitions of a queue, page by page.
---
--- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
--- partitions and group_partitions compute all partitions of the queue before they return the first partition.
---
--- Arguments:
---   queue           Name of the queue. An unknown queue has no partitions.
---   consumer_group  Return the position of this group, and only partitions that the group reads. NULL means the slowest
---                   group in each partition, as in the view partitions.
---   sort            The order. name: by name. last_write: latest write first. lag: oldest unsettled message first,
---                   without partitions that have no unsettled messages. last_write and lag read all partitions of the
---                   queue.
---   after           Return only partitions whose name comes after this name. For the next page, pass the last name of
---                   the previous page.
---   max_rows        Return at most this many rows.
---   prefix          Return only partitions whose name begins with this text.
---   partition_ids   Return the partitions with these ids, in this order. The function then ignores the arguments sort, after,
---                   max_rows and prefix.
--- Result: The partitions, with the columns of the views partitions and group_partitions.
--- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
--- Locks: None.
-CREATE FUNCTION queen.partition_list(
-    queue text,
-    consumer_group text DEFAULT NULL,
-    sort text DEFAULT 'name',
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 1000,
-    prefix text DEFAULT NULL,
-    partition_ids uuid[] DEFAULT NULL
-)
-    RETURNS TABLE (partition text, partition_id uuid, created_at timestamptz, log_start bigint, last_offset bigint,
-                   last_write_at timestamptz, oldest_message_at timestamptz, settled bigint, pending bigint, processing bigint,
-                   lease_id uuid, lease_expires_at timestamptz, oldest_unsettled_at timestamptz)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
-    AS 'MODULE_PATHNAME', 'queen_partition_list';
-
-COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS
-'Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
-Example: SELECT partition, pending FROM queen.partition_list(''orders'', after => ''customer-17'', max_rows => 100);';
-REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) FROM PUBLIC;
-
--- functions/pause_group.sql
-
--- queen.pause_group: pauses a consumer group in one queue.
---
--- Until queen.resume_group is called, pops of the group return no messages, and waiting pops continue to wait. The
--- group's consumers can still acknowledge messages, and renew or release leases. Failures are counted as usual.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
---   reason          Why the group is paused, cut at 500 bytes. The view queen.consumer_groups shows the reason.
--- Result: true if the call has paused the group. false if the group was already paused, which does not change the
---         reason, or if the group has never popped from the queue.
--- Errors: QN001 (invalid name); QN013 (no such queue).
--- Tables: queen.subscription (updated); queen.dlq_event (written).
--- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
---        group (its first pop) or pauses it (an ack), but not for other pops and acks.
-CREATE FUNCTION queen.pause_group(
-    queue text,
-    consumer_group text,
-    reason text DEFAULT NULL
-)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_pause_group';
-
-COMMENT ON FUNCTION queen.pause_group(text, text, text) IS
-'Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
-Example: SELECT queen.pause_group(''orders'', ''billing'', ''the payment provider is down'');';
-REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
-
--- functions/pop.sql
-
--- queen.pop: delivers messages of a queue to a consumer group, under a lease.
---
--- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
--- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
--- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
---
--- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
--- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
---
--- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
--- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
--- it from its start. The group __QUEUE_MODE__ always starts with the oldest message.
---
--- A pop without partition creates the queue if it does not exist. A pop with partition creates neither queue nor
--- partition, but subscribes the group.
---
--- If the transaction rolls back, the pop has no effect, and the delivery does not count towards retryLimit or
--- maxDeliveries. If you process messages in the transaction of the pop, do the work in a savepoint, and call queen.nack
--- if it fails. The lease cannot expire during the transaction of the pop.
---
--- Arguments:
---   queue              Queue name: 1 to 255 characters, not blank, no control characters.
---   consumer_group     Name of the consumer group. Each group receives every message. __QUEUE_MODE__ means the group of
---                      consumers that do not name a group.
---   batch              Return at most this many messages, over all partitions; at least 1.
---   partition          Read only this partition. NULL means any partition with messages.
---   max_partitions     Read at most this many partitions. 0 or less means no limit.
---   lease_seconds      Duration of the lease in seconds, 1 to 604800. NULL means the queue's leaseTime.
---   auto_ack           If true, the pop completes the messages at once, without a lease. If the consumer then fails,
---                      the messages are lost.
---   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
---                      by default.
---   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
---   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false
---                      avoids the conversion of payloads to jsonb, which is about half the cost of a large pop.
---   conflation         If true, and this call subscribes the group, the group conflates: it gets only the newest
---                      message of each partition, and completing that message completes all messages before it. A group
---                      can never change between conflating and not conflating. Conflation is not allowed for
---                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
---                      subscribed.
--- Result: The messages, partition by partition. No rows if no message can be delivered now.
--- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
---         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
---         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
---         partition skips the damaged partition for a minute, with a WARNING).
--- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
---         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
---        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
---        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
---        return no messages of this queue until the transaction ends.
-CREATE FUNCTION queen.pop(
-    queue text,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    batch int DEFAULT 1,
-    partition text DEFAULT NULL,
-    max_partitions int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    auto_ack boolean DEFAULT false,
-    subscription_mode text DEFAULT NULL,
-    subscription_from text DEFAULT NULL,
-    jsonb_payload boolean DEFAULT true,
-    conflation boolean DEFAULT NULL
-)
-    RETURNS SETOF queen.message
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_pop';
-
-COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
-'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
-A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
-A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
-Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
-REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
-
--- functions/pop_json.sql
-
--- queen.pop_json: does the same as queen.pop, but returns JSON text. Made for the sidecar, queen's HTTP server.
---
--- Arguments:
---   queue              The same as in queen.pop.
---   consumer_group     The same as in queen.pop.
---   batch              The same as in queen.pop.
---   partition          The same as in queen.pop.
---   max_partitions     The same as in queen.pop.
---   lease_seconds      The same as in queen.pop.
---   auto_ack           The same as in queen.pop.
---   subscription_mode  The same as in queen.pop.
---   subscription_from  The same as in queen.pop.
---   conflation         The same as in queen.pop.
---   max_bytes          Return at most this many bytes of messages; at least 1. The call always returns the first
---                      message, and the next pop returns the messages that did not fit. The size of a message is the
---                      size of its stored payload, headers, transaction id and producer, plus 64 to 100 bytes. NULL
---                      means about 64 MiB.
--- Result: A JSON object with leaseId and batches. Each batch is for one partition and has queue, partition,
---         partitionId, consumerGroup, deliveryAttempt and segments. Each segment has createdAt, messages, and the
---         offset of its first message. Each message has id, data (the payload, byte for byte) and, if present,
---         transactionId (unless it equals id), traceId, producerSub, headers and isEncrypted. The object has conflation
---         true if the group conflates, or will conflate once it is subscribed. The object has conflationConflict true
---         if the argument conflation differs from the group's setting. The object has subscribed false if the group is
---         not subscribed yet, because the partition does not exist, or because another transaction is creating the
---         queue or subscribing the group.
--- Errors: The same as in queen.pop.
--- Tables: The same as in queen.pop.
--- Locks: The same as in queen.pop.
-CREATE FUNCTION queen.pop_json(
-    queue text,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    batch int DEFAULT 1,
-    partition text DEFAULT NULL,
-    max_partitions int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    auto_ack boolean DEFAULT false,
-    subscription_mode text DEFAULT NULL,
-    subscription_from text DEFAULT NULL,
-    conflation boolean DEFAULT NULL,
-    max_bytes int DEFAULT NULL
-)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_pop_json';
-
-COMMENT ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) IS
-'pop with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.pop_json(''orders'', ''billing'', batch => 10);';
-REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
-
--- functions/pop_matching.sql
-
--- queen.pop_matching: delivers messages of all queues of a namespace or task to a consumer group.
---
--- The function works like queen.pop, but delivers messages of all queues whose options namespace and task have the
--- given values, including queues that are created later.
---
--- Arguments:
---   namespace          Read only queues whose option namespace has exactly this value.
---   task               Read only queues whose option task has exactly this value. Pass namespace, task or both.
---   consumer_group     The same as in queen.pop.
---   batch              The same as in queen.pop.
---   max_partitions     The same as in queen.pop.
---   lease_seconds      The same as in queen.pop.
---   auto_ack           The same as in queen.pop.
---   subscription_mode  The same as in queen.pop.
---   subscription_from  The same as in queen.pop.
---   jsonb_payload      The same as in queen.pop.
---   conflation         The same as in queen.pop.
--- Result: The same as in queen.pop.
--- Errors: The same as in queen.pop; 22023 (neither namespace nor task). If a partition has a damaged segment, pops skip
---         this partition for a minute, and raise a WARNING.
--- Tables: The same as in queen.pop.
--- Locks: The same as in queen.pop.
-CREATE FUNCTION queen.pop_matching(
-    namespace text DEFAULT NULL,
-    task text DEFAULT NULL,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    batch int DEFAULT 1,
-    max_partitions int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    auto_ack boolean DEFAULT false,
-    subscription_mode text DEFAULT NULL,
-    subscription_from text DEFAULT NULL,
-    jsonb_payload boolean DEFAULT true,
-    conflation boolean DEFAULT NULL
-)
-    RETURNS SETOF queen.message
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_pop_matching';
-
-COMMENT ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) IS
-'Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
-Example: SELECT * FROM queen.pop_matching(namespace => ''shop'', consumer_group => ''audit'', batch => 10);';
-REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
-
--- functions/pop_matching_json.sql
-
--- queen.pop_matching_json: does the same as queen.pop_matching, but returns JSON text. Made for the sidecar, queen's
--- HTTP server.
---
--- Arguments:
---   namespace          The same as in queen.pop_matching.
---   task               The same as in queen.pop_matching.
---   consumer_group     The same as in queen.pop.
---   batch              The same as in queen.pop.
---   max_partitions     The same as in queen.pop.
---   lease_seconds      The same as in queen.pop.
---   auto_ack           The same as in queen.pop.
---   subscription_mode  The same as in queen.pop.
---   subscription_from  The same as in queen.pop.
---   conflation         The same as in queen.pop.
---   max_bytes          The same as in queen.pop_json.
--- Result: The same as in queen.pop_json. subscribed is false if the group is not subscribed to any matching queue yet.
--- Errors: The same as in queen.pop_matching.
--- Tables: The same as in queen.pop.
--- Locks: The same as in queen.pop.
-CREATE FUNCTION queen.pop_matching_json(
-    namespace text DEFAULT NULL,
-    task text DEFAULT NULL,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    batch int DEFAULT 1,
-    max_partitions int DEFAULT 1,
-    lease_seconds int DEFAULT NULL,
-    auto_ack boolean DEFAULT false,
-    subscription_mode text DEFAULT NULL,
-    subscription_from text DEFAULT NULL,
-    conflation boolean DEFAULT NULL,
-    max_bytes int DEFAULT NULL
-)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
-    AS 'MODULE_PATHNAME', 'queen_pop_matching_json';
-
-COMMENT ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) IS
-'pop_matching with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.pop_matching_json(namespace => ''shop'', batch => 10);';
-REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
-
--- functions/process_once.sql
-
--- queen.process_once: returns whether a consumer processes a message for the first time.
---
--- The call stores an entry that the consumer has processed the message. If the caller's transaction rolls back, the
--- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
--- the first. The second call returns false if the first transaction commits, and true if the first transaction rolls
--- back. In a REPEATABLE READ or SERIALIZABLE transaction, the second call may fail with a serialization error instead,
--- and the caller must try again.
---
--- Arguments:
---   consumer    Name of the consumer. Each consumer can process each message once. The rules for queue names apply.
---   message_id  An id that stays the same when the message is delivered again. For a replayed message, pass its header
---               x-causation-id.
--- Result: true for the first call, false for later calls. Maintenance deletes the entry after
---         queen.processed_message_days days.
--- Errors: QN001 (invalid consumer name); 22023 (message_id is NULL).
--- Tables: queen.processed_message (inserted into).
--- Locks: The entry for this consumer and message, until the transaction ends.
-CREATE FUNCTION queen.process_once(consumer text, message_id uuid)
-    RETURNS boolean
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-    AS $$
-#variable_conflict use_variable
-BEGIN
-    IF btrim(coalesce(consumer, '')) = '' OR length(consumer) > 255 OR consumer ~ '[[:cntrl:]]' THEN
-        RAISE EXCEPTION 'the consumer name must have 1 to 255 characters, not be blank and have no control characters'
-              USING ERRCODE = 'QN001';
-    END IF;
-    IF message_id IS NULL THEN
-        RAISE EXCEPTION 'message_id must not be NULL' USING ERRCODE = '22023';
-    END IF;
-    INSERT INTO queen.processed_message AS m (tenant, consumer, message_id)
-    VALUES (queen.current_tenant(), consumer, message_id)
-        ON CONFLICT DO NOTHING;
-    RETURN FOUND;
-END
-$$;
-
-COMMENT ON FUNCTION queen.process_once(text, uuid) IS
-'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
-Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
-
--- functions/push.sql
-
--- queen.push: stores one message in a queue when the caller's transaction commits, or later.
---
--- If the transaction or its savepoint rolls back, the message is not stored. The session keeps its pushes in memory
--- until the commit, so pushes, pops and acks of other sessions do not wait for an open transaction. All pushes of a
--- transaction to one partition are stored together and in order.
---
--- A message is a duplicate if its partition already has a message with the same transaction id within the queue's
--- dedupWindowSeconds. The push does not store a duplicate. If two transactions push the same transaction id at the same
--- time, the duplicate is found only at commit. queen then drops the duplicate without an error, and counts it in the
--- column duplicates_dropped of the view queen.queues. With unique_until => 'started', queen always decides at commit: if
--- a consumer has got the other message by then, queen stores this one, although the call has returned 'duplicate'.
---
--- The first push to a queue or partition creates this queue or partition.
---
--- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
--- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
--- duplicates. Until then, queen.cancel_timer can cancel it. Without timer_key, a repeated push returns the id of the
--- first message, with the status 'duplicate', unless it asks for an earlier time.
---
--- Arguments:
---   queue           Queue name: 1 to 255 characters, not blank, no control characters.
---   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
---                   order of keys; use queen.push_batch to keep the payload byte for byte.
---   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
---                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
---                   option parallel.
---   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
---   trace_id        An id that consumers get unchanged.
---   headers         A JSON object that consumers get unchanged.
---   delay           Store the message this long after the call, at most queen.timer_horizon_days. Zero or a negative
---                   delay means as soon as possible after the commit.
---   deliver_at      Store the message at this time. Only one of delay and deliver_at can be given.
---   timer_key       Name of the timer, 1 to 512 bytes. If the queue has a timer with this key, the call replaces its
---                   message. Requires delay or deliver_at. NULL means the message id.
---   unique_until    Until when another message with this transaction id is a duplicate, instead of dedupWindowSeconds:
---                   'settled' (until all consumer groups have completed the message, or it is a dead letter) or
---                   'started' (until a consumer has got it). NULL means dedupWindowSeconds. Groups that have only popped
---                   from other, named partitions do not count.
--- Result: One row. partition_id and offset are NULL, because queen assigns them later. For a duplicate, the row
---         describes the message that is already stored.
--- Errors: QN001 (invalid name or timer_key); QN002 (payload is NULL, or headers are not an object); QN003 (payload
---         larger than queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN009, QN010 (the
---         queue is encrypted and there is no valid encryption key); QN030 (the time is too far away); 22007 (the queue
---         has deadlines, and the header x-deadline is not a timestamp); 22023 (delay and deliver_at, or timer_key
---         without them). After an error, no message is stored.
--- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
---         commit); with delay or deliver_at only queen.timer.
--- Locks: None before the commit. During the commit, the rows of the partitions, in ascending order. With timer_key, the
---        row of the timer, until the transaction ends. With unique_until => 'started', a duplicate keeps the consumers of
---        its partition waiting during the commit, because they would otherwise miss the changes of this transaction.
-CREATE FUNCTION queen.push(
-    queue text,
-    payload jsonb,
-    partition text DEFAULT 'Default',
-    transaction_id text DEFAULT NULL,
-    trace_id uuid DEFAULT NULL,
-    headers jsonb DEFAULT NULL,
-    delay interval DEFAULT NULL,
-    deliver_at timestamptz DEFAULT NULL,
-    timer_key text DEFAULT NULL,
-    unique_until text DEFAULT NULL
-)
-    RETURNS queen.push_result
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10
-    AS 'MODULE_PATHNAME', 'queen_push';
-
-COMMENT ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) IS
-'Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
-Needs no setup: the first push creates the queue and the partition.
-Example: SELECT * FROM queen.push(''orders'', ''{"id": 1}'', partition => ''customer-7'', transaction_id => ''order-1'');
-Example: SELECT * FROM queen.push(''reminders'', ''{"invoice": 7}'', delay => ''14 days'', timer_key => ''invoice-7'');';
-REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) FROM PUBLIC;
-
--- functions/push_batch.sql
-
--- queen.push_batch: stores messages from a JSON array immediately instead of at commit.
---
--- The result has the offsets of the messages, and the function keeps payloads byte for byte. The partitions stay locked
--- until the transaction ends, so call this function in autocommit mode or just before the commit. Each call locks its
--- partitions in the same global order, so two calls of this function cannot deadlock.
---
--- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
---
--- Arguments:
---   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
---          required. Unknown keys are ignored.
--- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
---         partition and offset of the stored message.
--- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
---         queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN008 (items is not an array of
---         such objects); QN009, QN010 (the queue is encrypted and there is no valid encryption key); 22P02 (traceId is
---         not a UUID). After an error, no message is stored.
--- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
--- Locks: The rows of the partitions, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.push_batch(items json)
-    RETURNS SETOF queen.push_result
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_push_batch';
-
-COMMENT ON FUNCTION queen.push_batch(json) IS
-'Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
-Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
-Example: SELECT * FROM queen.push_batch(''[{"queue": "orders", "payload": {"id": 1}}]'');';
-REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
-
--- functions/push_batch_json.sql
-
--- queen.push_batch_json: does the same as queen.push_batch, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
---
--- Arguments:
---   items  The same as in queen.push_batch, with the additional key producer, a string or null: the name of the client
---          that has sent the message. The caller must have authenticated this client. queen.push_batch ignores the key
---          producer.
--- Result: A JSON array with one object for each item: messageId, offset and, for a duplicate, duplicate true.
--- Errors: The same as in queen.push_batch; QN008 also if producer is not a string or has control characters.
--- Tables: The same as in queen.push_batch.
--- Locks: The same as in queen.push_batch.
-CREATE FUNCTION queen.push_batch_json(items text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_push_batch_json';
-
-COMMENT ON FUNCTION queen.push_batch_json(text) IS
-'push_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.push_batch_json(''[{"queue": "orders", "payload": {"id": 1}}]'');';
-REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
-
--- functions/push_many.sql
-
--- queen.push_many: stores several messages in one partition when the caller's transaction commits.
---
--- The call has the same effect as one queen.push for each payload.
---
--- Arguments:
---   queue            Queue name: 1 to 255 characters, not blank, no control characters.
---   payloads         The messages, in order: an array with one dimension and no NULL element.
---   partition        The partition in which all messages are stored.
---   transaction_ids  Ids for finding duplicates, one for each payload. If the array or an element is NULL, the message
---                    id is used.
--- Result: One row for each payload, in order, as in queen.push.
--- Errors: The same as in queen.push; 22023 (the arrays have different lengths).
--- Tables: The same as in queen.push.
--- Locks: The same as in queen.push.
-CREATE FUNCTION queen.push_many(
-    queue text,
-    payloads jsonb[],
-    partition text DEFAULT 'Default',
-    transaction_ids text[] DEFAULT NULL
-)
-    RETURNS SETOF queen.push_result
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_push_many';
-
-COMMENT ON FUNCTION queen.push_many(text, jsonb[], text, text[]) IS
-'Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
-Example: SELECT * FROM queen.push_many(''orders'', ARRAY[''{"id": 1}'', ''{"id": 2}'']::jsonb[]);';
-REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
-
--- functions/queue_status.sql
+-- functions/console/queue_status.sql
 
 -- queen.queue_status: returns the consumer groups of a queue, and how far one of them is behind in the partitions.
 --
@@ -4947,67 +5041,7 @@ COMMENT ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) I
 Example: SELECT queen.queue_status(''orders'') -> ''distribution'';';
 REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) FROM PUBLIC;
 
--- functions/rate.sql
-
--- queen.rate: counts the messages of a queue by the time at which they were stored, for example for a plot.
---
--- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
--- partitions and of buckets that have messages.
---
--- Arguments:
---   queue   Queue name.
---   since   Start of the time range.
---   bucket  Length of a bucket, at least 1 second. Buckets are counted from midnight of the day of since, in the
---           session's time zone. So buckets of an hour begin at full hours, and the first one may begin before since.
---   until   End of the time range. The last bucket may end after it.
--- Result: One row for each bucket, in order: its start, and the number of messages that were stored in it. The number
---         is 0 if there were none, or if retention has deleted them.
--- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
---         or the time range has more than 100000 buckets).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
--- Locks: None.
-CREATE FUNCTION queen.rate(
-    queue text,
-    since timestamptz DEFAULT now() - interval '1 hour',
-    bucket interval DEFAULT '1 minute',
-    until timestamptz DEFAULT now()
-)
-    RETURNS TABLE ("time" timestamptz, messages bigint)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
-    AS 'MODULE_PATHNAME', 'queen_rate';
-
-COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS
-'Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
-Example: SELECT * FROM queen.rate(''orders'', now() - interval ''1 day'', ''1 hour'');';
-REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM PUBLIC;
-
--- functions/read.sql
-
--- queen.read: reads the messages of a partition in order, without consuming them.
---
--- The function takes no lease and changes no group's position, so it is useful for audits and exports.
---
--- Arguments:
---   partition_id  Id of the partition.
---   from_offset   First offset to return. If retention has deleted this message, the first row is the oldest stored
---                 message. 0 means the beginning of the partition.
---   max_rows      Return at most this many rows.
--- Result: The messages in the order of their offsets. No rows if the partition does not exist.
--- Errors: 22023 (from_offset or max_rows is negative); QN011 (damaged segment); QN012 (unknown segment format).
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
---         queen.dead_letter_record (read).
--- Locks: None.
-CREATE FUNCTION queen.read(partition_id uuid, from_offset bigint, max_rows int DEFAULT 100)
-    RETURNS SETOF queen.stored_message
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_read';
-
-COMMENT ON FUNCTION queen.read(uuid, bigint, int) IS
-'Reads the messages of a partition in order, starting at an offset, without consuming them.
-Example: SELECT r.* FROM queen.partitions p, queen.read(p.partition_id, 0) r WHERE p.queue = ''orders'';';
-REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
-
--- functions/record_counts.sql
+-- functions/console/record_counts.sql
 
 -- queen.record_counts: records the message counts of all consumer groups, for queen.history. The sidecar, queen's HTTP server,
 -- calls this function once a minute.
@@ -5102,7 +5136,7 @@ COMMENT ON FUNCTION queen.record_counts(boolean) IS
 Example: SELECT queen.record_counts();';
 REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
 
--- functions/record_reveal.sql
+-- functions/console/record_reveal.sql
 
 -- queen.record_reveal: records in the audit log that a person reads a message that is otherwise shown redacted.
 --
@@ -5135,44 +5169,909 @@ COMMENT ON FUNCTION queen.record_reveal(uuid, bigint) IS
 Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 
--- functions/record_trace.sql
+-- functions/console/tail_messages.sql
 
--- queen.record_trace: records a trace event about a message, for example a processing step.
+-- queen.tail_messages: returns the messages that were committed since the last call, without consuming them.
 --
--- A trace event contains the names of queue and partition, and stays stored when they are deleted. The function does
--- not check that the message exists.
+-- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
+-- between two calls.
 --
 -- Arguments:
---   partition_id    Partition of the message.
---   transaction_id  Transaction id of the message.
---   data            Data of the trace event: any JSON, kept byte for byte.
---   consumer_group  The consumer group that records the trace event.
---   event_type      Kind of the trace event, chosen by the caller. The rules for queue names apply.
---   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
---                   queue names apply. Repeated names are stored only once.
--- Result: Id of the trace event.
--- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
---         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
--- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
--- Locks: No other call waits for the locks of this call.
-CREATE FUNCTION queen.record_trace(
-    partition_id uuid,
-    transaction_id text,
-    data json,
-    consumer_group text DEFAULT '__QUEUE_MODE__',
-    event_type text DEFAULT 'info',
-    trace_names text[] DEFAULT NULL
+--   queue      Queue name.
+--   partition  Return only messages of this partition.
+--   after      The value of next from the previous call. NULL returns the newest messages of all.
+--   max_rows   Return at most this many messages, the newest ones.
+-- Result: partition_ids and offsets of the messages, newest first, for queen.messages_at. skipped is the number of new
+--         messages that max_rows has left out. No message is returned twice, and a message is never missed because its
+--         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
+--         messages are returned only after its end.
+-- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
+-- Tables: queen.queue, queen.partition, queen.segment (read).
+-- Locks: None.
+CREATE FUNCTION queen.tail_messages(
+    queue text,
+    partition text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    OUT partition_ids uuid[], OUT offsets bigint[], OUT skipped bigint, OUT next text
 )
-    RETURNS uuid
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
+    AS 'MODULE_PATHNAME', 'queen_tail_messages';
+
+COMMENT ON FUNCTION queen.tail_messages(text, text, text, int) IS
+'Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
+Example: SELECT m.* FROM queen.tail_messages(''orders'') t, queen.messages_at(t.partition_ids, t.offsets) m;';
+REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
+
+-- functions/sidecar/ack_batch_json.sql
+
+-- queen.ack_batch_json: does the same as queen.ack_batch, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Arguments:
+--   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
+--   consumer_group   The same as in queen.ack_batch.
+-- Result: A JSON array with one object for each acknowledgment, as the Queen MQ API defines it. If a conflating group
+--         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
+--         number of skipped messages.
+-- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
+-- Tables: The same as in queen.ack_batch.
+-- Locks: The same as in queen.ack_batch.
+CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
+    RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_record_trace';
+    AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
 
-COMMENT ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) IS
-'Records a trace event about a message, for example a processing step. Returns the id of the event.
-Example: SELECT queen.record_trace(partition_id, transaction_id, ''{"step": "paid"}'', trace_names => ARRAY[''order-1'']) FROM queen.pop(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) FROM PUBLIC;
+COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
+'ack_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
+REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 
--- functions/refuse_truncate.sql
+-- functions/sidecar/ack_many_json.sql
+
+-- queen.ack_many_json: applies the acknowledgments of several HTTP requests in one call. Made for the sidecar, queen's
+-- HTTP server.
+--
+-- With this function, many clients of the sidecar share one commit. The requests are applied in order, each like a call
+-- of queen.ack_batch_json. A failed message affects only messages of its own request. An SQL error undoes all requests,
+-- so the sidecar then sends each request separately.
+--
+-- Arguments:
+--   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
+--             queen.ack_batch_json. A consumerGroup that is missing, null or empty means __QUEUE_MODE__. Missing or
+--             null acknowledgments are an empty list.
+-- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
+-- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
+-- Tables: The same as in queen.ack_batch.
+-- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
+--        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
+--        order, so such calls cannot deadlock.
+CREATE FUNCTION queen.ack_many_json(requests text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_ack_many_json';
+
+COMMENT ON FUNCTION queen.ack_many_json(text) IS
+'Applies the acknowledgments of several HTTP requests in one call, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.ack_many_json(''[{"consumerGroup": "billing", "acknowledgments": []}]'');';
+REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
+
+-- functions/sidecar/configure_json.sql
+
+-- queen.configure_json: does the same as queen.configure, but takes and returns JSON text, and uses the defaults of the
+-- Queen MQ API. For the sidecar, queen's HTTP server.
+--
+-- Arguments:
+--   queue    Queue name: 1 to 255 characters, not blank, no control characters.
+--   options  The options to set: a JSON object such as {"leaseTime": 120}.
+--   mode     merge or replace.
+-- Result: All options of the queue with their values, as one JSON object.
+-- Errors: The same as in queen.configure.
+-- Tables: The same as in queen.configure.
+-- Locks: The same as in queen.configure.
+CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_configure_json';
+
+COMMENT ON FUNCTION queen.configure_json(text, text, text) IS
+'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.configure_json(''orders'', ''{"leaseTime": 120}'');';
+REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
+
+-- functions/sidecar/due_json.sql
+
+-- queen.due_json: returns for many consumer groups when their next pop may find a message. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Some messages become available only because time passes, for example when a lease expires, and queen.wait_changes
+-- does not report them, because it reports only commits. The function reserves no messages, so another consumer may
+-- receive a message first.
+--
+-- Arguments:
+--   watches  A JSON array of [queue, consumer_group] or [queue, consumer_group, partition]. A consumer_group of null
+--            means __QUEUE_MODE__; a partition of null means any partition.
+-- Result: A JSON array with one element for each watch, in order. 0 means that a pop may find a message now, or that
+--         the function cannot exclude it. A number n means that no message will be available in the next n
+--         milliseconds, so ask again after this time. null means that no message will become available without a
+--         commit, or that the partition does not exist. If the queue or the group does not exist, the result is 0,
+--         because the next pop creates it.
+-- Errors: 22023 (watches is NULL or not such an array).
+-- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
+--         (read); queen.group_activity (written, unless the transaction is read-only).
+-- Locks: None.
+CREATE FUNCTION queen.due_json(watches text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_due_json';
+
+COMMENT ON FUNCTION queen.due_json(text) IS
+'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
+Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
+REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
+
+-- functions/sidecar/pop_json.sql
+
+-- queen.pop_json: does the same as queen.pop, but returns JSON text. Made for the sidecar, queen's HTTP server.
+--
+-- Arguments:
+--   queue              The same as in queen.pop.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   partition          The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+--   max_bytes          Return at most this many bytes of messages; at least 1. The call always returns the first
+--                      message, and the next pop returns the messages that did not fit. The size of a message is the
+--                      size of its stored payload, headers, transaction id and producer, plus 64 to 100 bytes. NULL
+--                      means about 64 MiB.
+-- Result: A JSON object with leaseId and batches. Each batch is for one partition and has queue, partition,
+--         partitionId, consumerGroup, deliveryAttempt and segments. Each segment has createdAt, messages, and the
+--         offset of its first message. Each message has id, data (the payload, byte for byte) and, if present,
+--         transactionId (unless it equals id), traceId, producerSub, headers and isEncrypted. The object has conflation
+--         true if the group conflates, or will conflate once it is subscribed. The object has conflationConflict true
+--         if the argument conflation differs from the group's setting. The object has subscribed false if the group is
+--         not subscribed yet, because the partition does not exist, or because another transaction is creating the
+--         queue or subscribing the group.
+-- Errors: The same as in queen.pop.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_json(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    partition text DEFAULT NULL,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    conflation boolean DEFAULT NULL,
+    max_bytes int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_pop_json';
+
+COMMENT ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) IS
+'pop with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.pop_json(''orders'', ''billing'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
+
+-- functions/sidecar/pop_matching_json.sql
+
+-- queen.pop_matching_json: does the same as queen.pop_matching, but returns JSON text. Made for the sidecar, queen's
+-- HTTP server.
+--
+-- Arguments:
+--   namespace          The same as in queen.pop_matching.
+--   task               The same as in queen.pop_matching.
+--   consumer_group     The same as in queen.pop.
+--   batch              The same as in queen.pop.
+--   max_partitions     The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   auto_ack           The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+--   max_bytes          The same as in queen.pop_json.
+-- Result: The same as in queen.pop_json. subscribed is false if the group is not subscribed to any matching queue yet.
+-- Errors: The same as in queen.pop_matching.
+-- Tables: The same as in queen.pop.
+-- Locks: The same as in queen.pop.
+CREATE FUNCTION queen.pop_matching_json(
+    namespace text DEFAULT NULL,
+    task text DEFAULT NULL,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    max_partitions int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    auto_ack boolean DEFAULT false,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    conflation boolean DEFAULT NULL,
+    max_bytes int DEFAULT NULL
+)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_pop_matching_json';
+
+COMMENT ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) IS
+'pop_matching with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.pop_matching_json(namespace => ''shop'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
+
+-- functions/sidecar/push_batch_json.sql
+
+-- queen.push_batch_json: does the same as queen.push_batch, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- Arguments:
+--   items  The same as in queen.push_batch, with the additional key producer, a string or null: the name of the client
+--          that has sent the message. The caller must have authenticated this client. queen.push_batch ignores the key
+--          producer.
+-- Result: A JSON array with one object for each item: messageId, offset and, for a duplicate, duplicate true.
+-- Errors: The same as in queen.push_batch; QN008 also if producer is not a string or has control characters.
+-- Tables: The same as in queen.push_batch.
+-- Locks: The same as in queen.push_batch.
+CREATE FUNCTION queen.push_batch_json(items text)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_push_batch_json';
+
+COMMENT ON FUNCTION queen.push_batch_json(text) IS
+'push_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.push_batch_json(''[{"queue": "orders", "payload": {"id": 1}}]'');';
+REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
+
+-- functions/sidecar/renew_lease_json.sql
+
+-- queen.renew_lease_json: does the same as queen.renew_lease, but returns JSON text. Made for the sidecar, queen's HTTP
+-- server.
+--
+-- Arguments:
+--   lease_id  The same as in queen.renew_lease.
+--   seconds   The same as in queen.renew_lease.
+-- Result: A JSON object with success, renewed (the number of partitions), newExpiresAt, expiresAt and lease_expires_at.
+--         newExpiresAt, expiresAt and lease_expires_at all contain the new end of the lease, or null if it has ended or
+--         expired.
+-- Errors: The same as in queen.renew_lease.
+-- Tables: The same as in queen.renew_lease.
+-- Locks: The same as in queen.renew_lease.
+CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
+    AS 'MODULE_PATHNAME', 'queen_renew_lease_json';
+
+COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
+'renew_lease with the result as JSON text, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.renew_lease_json(gen_random_uuid());';
+REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
+
+-- functions/sidecar/timers_json.sql
+
+-- queen.timers_json: schedules and cancels messages, with JSON text as argument and result. For the sidecar, queen's HTTP
+-- server.
+--
+-- In SQL, use the argument delay of queen.push, and queen.cancel_timer.
+--
+-- Arguments:
+--   operations  A request body of the Queen MQ API: an array of at most 256 operations, or an object {"operations":
+--               [...]}. An operation is {"op": "schedule", "queue", "timerKey", "delayMs", "txn", "payload", "partition"}
+--               or {"op": "cancel", "queue", "timerKey"}. txn is the transaction id of the message, and payload its
+--               JSON in base64. Each timer can occur only once.
+--   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
+-- Result: {"results": [{"ok", "status", "queue", "timerKey", "txn", "messageId", "deliverAt"}, ...]} in the order of the
+--         operations. status is scheduled, rescheduled, cancelled or absent.
+-- Errors: QN029 (an operation is invalid); QN030 (delayMs is more than queen.timer_horizon_days); QN003 (a payload has
+--         more than 1 MiB); QN009, QN010 (the queue is encrypted and there is no valid encryption key). After an error,
+--         nothing has changed.
+-- Tables: queen.timer (written, deleted from); queen.queue (read).
+-- Locks: The rows of the timers, in ascending order, until the transaction ends.
+CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_timers_json';
+
+COMMENT ON FUNCTION queen.timers_json(text, text) IS
+'Schedules and cancels messages, with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.timers_json(''[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]'');';
+REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
+
+-- functions/sidecar/transaction_json.sql
+
+-- queen.transaction_json: does the same as queen.transaction, but takes and returns JSON text. Made for the sidecar,
+-- queen's HTTP server.
+--
+-- The caller needs only the role queen_sidecar, because the sidecar has checked the rights of its client.
+--
+-- Arguments:
+--   operations  A request body of the Queen MQ API: {"operations": [...], "requiredLeases": [...]} or an array of
+--               operations. A push has either the fields of one message, or a list items. The payload is in the key
+--               payload or data; if both keys are missing, the payload is {}. A traceId that is not a UUID is ignored.
+--               kv must be missing, null or empty. timers is a list of operations as in queen.timers_json. An unknown
+--               status counts as failed.
+--   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
+-- Result: The same as in queen.transaction, as JSON text.
+-- Errors: QN008 (the Queen MQ API does not allow these operations; or producer has control characters); QN029 (invalid
+--         timers).
+-- Tables: The same as in queen.transaction.
+-- Locks: The same as in queen.transaction.
+CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
+    AS 'MODULE_PATHNAME', 'queen_transaction_json';
+
+COMMENT ON FUNCTION queen.transaction_json(text, text) IS
+'transaction with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+Example: SELECT queen.transaction_json(''[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]'', ''ada'');';
+REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
+
+-- functions/sidecar/wait_changes.sql
+
+-- queen.wait_changes: sleeps until a commit has changed any queue. Made for the sidecar, queen's HTTP server.
+--
+-- The sidecar calls the procedure in a loop to learn when its waiting pops may find messages. To miss no commit, each
+-- call passes the position that the previous call has returned. The procedure reports pushes, released leases and
+-- seeks. The procedure does not report messages that become available because time passes (queen.due_json does), nor
+-- transactions that COMMIT PREPARED commits. Unlike a function, a procedure holds no snapshot while it sleeps.
+--
+-- queen keeps the last 8192 changes in shared memory, which needs the library in shared_preload_libraries. Without the
+-- library, a call sleeps at most 50 ms and then reports that all queues may have changed.
+--
+-- Arguments:
+--   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
+--               current position at once.
+--   timeout_ms  Sleep at most this many milliseconds. 0 checks once and returns.
+--   changes     Only returns the result; the value that you pass is ignored.
+-- Result: changes is a JSON object with position, for the next call, and either queues or all. queues lists the tenant
+--         and name of each queue that has changed, for all tenants, at most 1000; the next call returns further queues.
+--         The list is empty after the timeout. all is true if any queue may have changed, because since is too old or
+--         from before a restart of PostgreSQL, or because a queue was dropped.
+-- Errors: 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
+-- Tables: queen.queue (read).
+-- Locks: None.
+CREATE PROCEDURE queen.wait_changes(
+    since text,
+    timeout_ms int,
+    INOUT changes text DEFAULT NULL
+)
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_wait_changes';
+
+COMMENT ON PROCEDURE queen.wait_changes(text, int, text) IS
+'Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
+Not allowed inside a transaction block.
+Example: CALL queen.wait_changes(NULL, 5000);';
+REVOKE ALL ON PROCEDURE queen.wait_changes(text, int, text) FROM PUBLIC;
+
+-- functions/internal/added_columns.sql
+
+-- queen.added_columns: reports the columns that an administrator has added to the tables of the extension. Internal:
+-- queen.verify and queen.status call this function.
+--
+-- A dump contains the values of such a column, but not its definition, so the restore fails to load the table. The
+-- library reads columns by position, and an added column takes the position that a later version may need.
+--
+-- Result: One row for each column. problem ends with the statement that removes it.
+-- Tables: None. The function reads PostgreSQL's catalog.
+-- Locks: None.
+CREATE FUNCTION queen.added_columns()
+    RETURNS TABLE (table_name text, problem text)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_added_columns';
+
+COMMENT ON FUNCTION queen.added_columns() IS
+'Part of verify and status: reports the columns that an administrator has added to the tables of the extension.
+Example: SELECT * FROM queen.added_columns();';
+REVOKE ALL ON FUNCTION queen.added_columns() FROM PUBLIC;
+
+-- functions/internal/background_problems.sql
+
+-- queen.background_problems: returns what keeps background work from running. Internal: queen.status calls this function.
+--
+-- Result: One row for each problem. kind is held_back or no_worker_slot, and problem gives the cause and the remedy.
+-- Tables: Those of queen.hold_reason.
+-- Locks: None.
+CREATE FUNCTION queen.background_problems()
+    RETURNS TABLE (kind text, problem text)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_background_problems';
+
+COMMENT ON FUNCTION queen.background_problems() IS
+'Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
+Example: SELECT * FROM queen.background_problems();';
+REVOKE ALL ON FUNCTION queen.background_problems() FROM PUBLIC;
+
+-- functions/internal/begin_background_work.sql
+
+-- queen.begin_background_work: returns whether background work may run in this transaction. Internal: queen.record_counts
+-- calls this function.
+--
+-- Result: false during a restore, and on a logical subscriber.
+-- Tables: Those of queen.hold_reason.
+-- Locks: After true, a restore waits until the transaction ends.
+CREATE FUNCTION queen.begin_background_work()
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_begin_background_work';
+
+COMMENT ON FUNCTION queen.begin_background_work() IS
+'Part of record_counts: returns whether background work may run in this transaction.
+Example: SELECT queen.begin_background_work();';
+REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
+
+-- functions/internal/compatibility_changed.sql
+
+-- queen.compatibility_changed: makes all sessions read queen.compatible_release again after the commit. Internal: only
+-- the trigger of that table calls this function.
+--
+-- The trigger also fires for a row that a restore or logical replication brings.
+--
+-- Errors: None.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.compatibility_changed()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_compatibility_changed';
+
+COMMENT ON FUNCTION queen.compatibility_changed() IS
+'Part of the table compatible_release: tells all sessions that it has changed.
+Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger';
+REVOKE ALL ON FUNCTION queen.compatibility_changed() FROM PUBLIC;
+
+CREATE TRIGGER compatibility_changed AFTER INSERT OR UPDATE OR DELETE ON queen.compatible_release
+    FOR EACH ROW EXECUTE FUNCTION queen.compatibility_changed();
+ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed;
+
+-- functions/internal/depth.sql
+
+-- queen.depth: counts the messages of a queue by state. The views queues and consumer_groups use this function.
+--
+-- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
+-- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
+--
+-- Arguments:
+--   of_qid  Internal id of the queue.
+--   of_gid  Internal id of the consumer group. NULL counts for the queue as a whole: in each partition, the function
+--           uses the slowest named group. If no named group reads the partition, the function uses __QUEUE_MODE__, the
+--           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
+-- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
+-- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Locks: None.
+CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
+                            OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
+                            OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
+                            OUT leased_partitions bigint, OUT settled bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_depth';
+
+COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
+'Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
+Example: SELECT pending FROM queen.depth(1, NULL);';
+REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
+
+-- functions/internal/dlq_event_refuse.sql
+
+-- queen.dlq_event_refuse: refuses to change or delete entries of the audit log. Internal: only the trigger of table
+-- queen.dlq_event calls this function.
+--
+-- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
+-- Only a superuser can drop the trigger.
+--
+-- Errors: The function always raises 42501.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_event_refuse()
+    RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    RAISE EXCEPTION 'the audit log of dead letters is append-only' USING ERRCODE = 'insufficient_privilege';
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_event_refuse() IS
+'Part of the table dlq_event: refuses to change or delete entries of the audit log.
+Example: DELETE FROM queen.dlq_event;  -- is refused';
+REVOKE ALL ON FUNCTION queen.dlq_event_refuse() FROM PUBLIC;
+
+CREATE TRIGGER dlq_event_append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON queen.dlq_event
+    FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_event_refuse();
+ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
+
+-- functions/internal/dlq_overtaken.sql
+
+-- queen.dlq_overtaken: part of other functions. Returns the dead letters whose consumer group has already processed later
+-- messages of the same partition, so that a replay breaks the order of the partition.
+--
+-- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
+-- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
+-- counted. The function ignores partitions that the group reads in parallel, because they have no order.
+--
+-- Arguments:
+--   ids  Ids of dead letters.
+-- Result: The id of each of these dead letters that has later messages, and their number.
+-- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
+--         partitions, once.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
+    RETURNS TABLE (id uuid, later bigint)
+    LANGUAGE sql STABLE ROWS 1000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    -- If one partition has nearly all dead letters, the planner expects this of each partition, and would read the whole table.
+    SET enable_seqscan = off
+    AS $$
+    WITH place AS MATERIALIZED (
+        SELECT d.partition_id, d.consumer_group, c.committed
+          FROM (SELECT DISTINCT r.partition_id, r.consumer_group
+                  FROM unnest($1) i(id) JOIN queen.dead_letter_record r ON r.id = i.id) d
+         CROSS JOIN LATERAL (SELECT w.passed AS committed FROM queen.stored_position w
+                              WHERE w.partition_id = d.partition_id AND w.consumer_group = d.consumer_group
+                                AND NOT w.is_parallel OFFSET 0) c),
+    dead AS (
+        -- Do not join with the ids, because the planner could compare each dead letter with each id.
+        SELECT r.id, r.id IN (SELECT unnest($1)) AS is_chosen,
+               p.committed - r.at_offset
+                     - count(*) FILTER (WHERE r.status <> 'replayed')
+                       OVER (PARTITION BY r.partition_id, r.consumer_group ORDER BY r.at_offset DESC
+                             ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS later
+          FROM place p
+         -- OFFSET 0 makes PostgreSQL look up each partition in the index.
+         CROSS JOIN LATERAL (SELECT w.id, w.partition_id, w.consumer_group, w.at_offset, w.status FROM queen.dead_letter_record w
+                              WHERE w.partition_id = p.partition_id AND w.consumer_group = p.consumer_group OFFSET 0) r
+         WHERE r.at_offset <= p.committed)
+    SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
+$$;
+
+COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
+'Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
+Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
+REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
+
+-- functions/internal/dlq_payload.sql
+
+-- queen.dlq_payload: returns the decrypted payload of a dead letter. Internal: no role may call this function.
+--
+-- Arguments:
+--   payload       The payload as the dead letter stores it.
+--   is_encrypted  Whether the stored bytes are encrypted.
+-- Result: payload_text is the payload, or the stored text if it cannot be decrypted. payload_json is the payload as
+--         jsonb, or NULL if the payload cannot be decrypted or jsonb cannot represent it.
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_payload(payload bytea, is_encrypted boolean, OUT payload_text text, OUT payload_json jsonb)
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_dlq_payload';
+
+COMMENT ON FUNCTION queen.dlq_payload(bytea, boolean) IS
+'Part of other functions: returns the decrypted payload of a dead letter.
+Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;';
+REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
+
+-- functions/internal/dlq_select.sql
+
+-- queen.dlq_select: returns the pending dead letters that a plan or a discard covers. Internal: no role may call it.
+--
+-- Arguments:
+--   of_tenant    Tenant of the dead letters.
+--   ids          Return the dead letters with these ids. The function ignores dead letters that do not exist or are not
+--                pending.
+--   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
+--                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
+--                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
+--                no leaves out dead letters that queen.dlq_overtaken returns.
+--   max_records  Return at most this many records.
+-- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
+-- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
+-- Tables: queen.dlq_tally, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
+    RETURNS TABLE (n bigint, id uuid, consumer_group text)
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    -- The best index depends on the keys of the filter.
+    SET plan_cache_mode = force_custom_plan
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    bad   text;
+    path  jsonpath;
+    kinds uuid[];
+BEGIN
+    IF (ids IS NULL) = (filter IS NULL) THEN
+        RAISE EXCEPTION 'pass either ids or filter' USING ERRCODE = '22023';
+    END IF;
+    IF jsonb_typeof(filter) <> 'object' OR filter = '{}' THEN
+        RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
+    END IF;
+    SELECT k.key INTO bad FROM jsonb_each(filter) k
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'from', 'to', 'payload', 'overtaken')
+        OR jsonb_typeof(k.value) <> 'string';
+    IF FOUND THEN
+        RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
+              USING ERRCODE = '22023',
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, from, to, payload and overtaken.';
+    END IF;
+    IF filter ->> 'overtaken' <> 'no' THEN
+        RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
+    END IF;
+    path := (filter ->> 'payload')::jsonpath;
+    -- Translate these keys into kinds of dead letters, because only the kind has an index.
+    IF filter ?| ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] THEN
+        kinds := ARRAY(
+            SELECT DISTINCT t.kind FROM queen.dlq_tally t
+             WHERE t.tenant = of_tenant
+               AND (filter ->> 'queue' IS NULL OR t.queue = filter ->> 'queue')
+               AND (filter ->> 'consumerGroup' IS NULL OR t.consumer_group = filter ->> 'consumerGroup')
+               AND (filter ->> 'class' IS NULL OR t.failure_class = filter ->> 'class')
+               AND (filter ->> 'code' IS NULL OR t.error_code = filter ->> 'code')
+               AND (filter ->> 'fingerprint' IS NULL OR t.fingerprint = filter ->> 'fingerprint'));
+    END IF;
+    RETURN QUERY
+    WITH matching AS (
+        SELECT r.id, r.enqueued_at, r.partition_id, r.at_offset, r.consumer_group
+          FROM queen.dead_letter_record r
+         WHERE r.tenant = of_tenant AND r.status = 'pending'
+           AND (ids IS NULL OR r.id = ANY (ids))
+           AND (kinds IS NULL OR r.kind = ANY (kinds))
+           AND (filter ->> 'queue' IS NULL OR r.queue = filter ->> 'queue')
+           AND (filter ->> 'consumerGroup' IS NULL OR r.consumer_group = filter ->> 'consumerGroup')
+           AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
+           AND (filter ->> 'code' IS NULL OR r.error_code = filter ->> 'code')
+           AND (filter ->> 'fingerprint' IS NULL OR r.fingerprint = filter ->> 'fingerprint')
+           AND (filter ->> 'from' IS NULL OR r.failed_at >= (filter ->> 'from')::timestamptz)
+           AND (filter ->> 'to' IS NULL OR r.failed_at < (filter ->> 'to')::timestamptz)
+           -- Check the payload last, because this is slow: it has to be decrypted and parsed.
+           AND CASE WHEN path IS NULL THEN true
+                    ELSE coalesce(jsonb_path_query_first(
+                                      (queen.dlq_payload(r.payload, r.is_encrypted)).payload_json, path, silent => true)
+                                  NOT IN ('false', 'null'), false) END
+         -- Only the filter by overtaken needs all dead letters that match the other keys.
+         LIMIT CASE WHEN filter ->> 'overtaken' IS NULL THEN max_records END)
+    SELECT row_number() OVER (ORDER BY s.enqueued_at, s.partition_id, s.at_offset, s.id), s.id,
+           s.consumer_group::text
+      FROM (SELECT m.* FROM matching m
+             WHERE filter ->> 'overtaken' IS NULL
+                OR m.id NOT IN (SELECT o.id FROM queen.dlq_overtaken(ARRAY(SELECT id FROM matching)) o)
+             LIMIT max_records) s;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) IS
+'Part of other functions: returns the pending dead letters that match a filter.
+Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, ''{"queue": "orders"}'', 100);';
+REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
+
+-- functions/internal/dlq_selected.sql
+
+-- queen.dlq_selected: returns the ids of the pending dead letters that a replay plan would contain.
+--
+-- Arguments:
+--   ids          The dead letters with these ids, as in queen.dlq_plan.
+--   filter       The pending dead letters that match this filter, as in queen.dlq_plan.
+--   max_records  Return at most this many ids.
+-- Result: The ids.
+-- Errors: 22023 (both or neither of ids and filter; invalid filter).
+-- Tables: queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
+    RETURNS uuid[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT coalesce(array_agg(s.id ORDER BY s.n), '{}') FROM queen.dlq_select(queen.current_tenant(), $1, $2, $3) s
+$$;
+
+COMMENT ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) IS
+'Part of dlq_effect: returns the ids of the pending dead letters that a replay plan would contain.
+Example: SELECT queen.dlq_selected(NULL, ''{"queue": "orders"}'', 100);';
+REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
+
+-- functions/internal/hold_reason.sql
+
+-- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
+-- src/tables/hold.rs calls this function.
+--
+-- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
+--
+-- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
+--         loaded yet) or sequence (subject is one that is behind the stored ids).
+-- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
+--         queen.parallel_cursor, queen.delivery (read).
+-- Locks: None.
+CREATE FUNCTION queen.hold_reason()
+    RETURNS TABLE (sign text, subject text)
+    LANGUAGE plpgsql VOLATILE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT 'subscription', s.subname::text
+      FROM pg_subscription_rel r
+      JOIN pg_subscription s ON s.oid = r.srsubid
+     WHERE (SELECT c.relnamespace FROM pg_class c WHERE c.oid = r.srrelid) = 'queen'::regnamespace
+     LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A dump has the tables of the release that wrote it. So expect a release's tables only if one of them, or a later one,
+    -- has been loaded.
+    RETURN QUERY
+    WITH dumped AS (
+        SELECT r.release, t.name, t.name IN (SELECT l.name FROM queen.restored_table l) AS is_loaded
+          FROM (VALUES ('{0,0,1}'::int[], '{cursor, dead_letter_record, dlq_event, dlq_tally, dlq_tally_filed, dropped_duplicate,
+                                            partition, queue, ready, replay_item, replay_plan, segment, subscription,
+                                            transaction_id, trimmed}'::text[]),
+                       ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
+                       ('{0,2,0}', '{compatible_release, first_wait, version_history}')) r(release, names)
+         CROSS JOIN unnest(r.names) t(name))
+    SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
+      FROM dumped d
+     WHERE NOT d.is_loaded AND d.release <= (SELECT max(l.release) FROM dumped l WHERE l.is_loaded)
+    HAVING count(*) > 0;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+
+    -- A restore sets the sequences last. This sign also shows restores that fire no trigger (--inserts, --disable-triggers).
+    -- They load the positions of groups before any table that has a sequence.
+    RETURN QUERY
+    SELECT 'sequence', 'queue_qid_seq' FROM queen.queue_qid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.qid) FROM queen.queue t)
+     UNION ALL
+    SELECT 'sequence', 'partition_pid_seq' FROM queen.partition_pid_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.pid) FROM queen.partition t)
+     UNION ALL
+    SELECT 'sequence', 'dlq_event_seq_seq' FROM queen.dlq_event_seq_seq s
+     WHERE s.last_value + s.is_called::int <= (SELECT max(t.seq) FROM queen.dlq_event t)
+     UNION ALL
+    SELECT 'sequence', 'subscription_gid_seq' FROM queen.subscription_gid_seq s
+     WHERE CASE WHEN s.is_called THEN s.last_value < (SELECT max(t.gid) FROM queen.subscription t)
+                ELSE EXISTS (SELECT FROM queen.subscription t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.parallel_cursor t WHERE t.gid >= s.last_value)
+                  OR EXISTS (SELECT FROM queen.delivery t WHERE t.gid >= s.last_value) END
+     LIMIT 1;
+END
+$$;
+
+COMMENT ON FUNCTION queen.hold_reason() IS
+'Part of background work: looks for signs of a restore or of a logical subscription.
+Example: SELECT * FROM queen.hold_reason();';
+REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
+
+-- functions/internal/note_restore.sql
+
+-- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
+-- function.
+--
+-- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
+-- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
+-- deleted first.
+--
+-- Tables: queen.restored_table (written, deleted from).
+-- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
+CREATE FUNCTION queen.note_restore()
+    RETURNS trigger
+    LANGUAGE c
+    AS 'MODULE_PATHNAME', 'queen_note_restore';
+
+COMMENT ON FUNCTION queen.note_restore() IS
+'Part of the extension''s tables: records which of them a restore has loaded. A trigger function, not to be called.
+Example: SELECT name FROM queen.restored_table;';
+REVOKE ALL ON FUNCTION queen.note_restore() FROM PUBLIC;
+
+-- Each table that hold_reason waits for has this trigger. The condition leaves out queen's own inserts, also those during a
+-- COPY into an application's table. processed_message, trace and trace_name have no trigger: consumers insert into them all
+-- the time, and no background work depends on their rows.
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.compatible_release FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.count_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dead_letter_record FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.delivery FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_event FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.partition FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.queue FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.ready FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_item FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.replay_plan FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.segment FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.subscription FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.timer FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.transaction_id FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.trimmed FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+
+-- functions/internal/offset_before.sql
+
+-- queen.offset_before: returns the offset of the last message in a partition that was stored before a given time. The
+-- views use this function.
+--
+-- The views call the function for consumer groups that have not popped from the partition yet. The function uses binary
+-- search, because storage times rise with the offsets. With a subquery instead of a function, the planner would expect
+-- a thousand times as many rows, and spend more time on JIT compilation than on the query.
+--
+-- Arguments:
+--   of_pid    Internal id of the partition.
+--   low       Offset of a message that was stored before start_at.
+--   high      Offset of a later message that was stored at or after start_at.
+--   start_at  The given time.
+-- Result: The offset of this message, or low if the partition belongs to another tenant.
+-- Tables: queen.segment, queen.partition, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
+    RETURNS bigint
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    middle record;
+BEGIN
+    IF NOT EXISTS (SELECT FROM queen.partition p JOIN queen.queue q ON q.qid = p.qid
+                    WHERE p.pid = of_pid AND q.tenant = queen.current_tenant()) THEN
+        RETURN low;
+    END IF;
+    WHILE high - low > 1 LOOP
+        SELECT s.base, s.frames, s.created_at INTO middle
+          FROM queen.segment s
+         WHERE s.pid = of_pid AND s.base <= low + (high - low) / 2
+         ORDER BY s.base DESC LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        IF middle.created_at < start_at THEN
+            low := middle.base + middle.frames - 1;
+        ELSE
+            high := middle.base;
+        END IF;
+    END LOOP;
+    RETURN low;
+END
+$$;
+
+COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
+'Part of the views: returns the offset of the last message of a partition that was stored before a given time.
+Example: SELECT queen.offset_before(1, -1, 100, now());';
+REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
+
+-- functions/internal/refuse_truncate.sql
 
 -- queen.refuse_truncate: refuses TRUNCATE of the extension's tables. Internal: only triggers of the extension's tables
 -- call this function.
@@ -5214,106 +6113,7 @@ BEGIN
   END LOOP;
 END $$;
 
--- functions/release.sql
-
--- queen.release: ends a lease before it expires. Call this function when a consumer stops.
---
--- Messages of the lease that are not acknowledged can be delivered again at once. Releasing does not count as a
--- failure.
---
--- Arguments:
---   lease_id  The lease_id that queen.pop returned.
--- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
--- Tables: queen.cursor, queen.delivery, queen.ready (written).
--- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.release(lease_id uuid)
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
-    AS 'MODULE_PATHNAME', 'queen_release';
-
-COMMENT ON FUNCTION queen.release(uuid) IS
-'Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
-Example: SELECT queen.release(lease_id) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
-REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
-
--- functions/renew_lease.sql
-
--- queen.renew_lease: extends a lease.
---
--- After the call, the lease lasts for at least the given number of seconds in all its partitions. The call never
--- shortens a lease.
---
--- Arguments:
---   lease_id  The lease_id that queen.pop returned.
---   seconds   Number of seconds for which the lease must last from now on, 1 to 604800.
--- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
---         time. NULL if the lease has ended or expired.
--- Errors: 22023 (seconds is out of range).
--- Tables: queen.cursor, queen.delivery, queen.ready (written).
--- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
-    RETURNS timestamptz
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
-    AS 'MODULE_PATHNAME', 'queen_renew_lease';
-
-COMMENT ON FUNCTION queen.renew_lease(uuid, int) IS
-'Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
-Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
-REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
-
--- functions/renew_lease_json.sql
-
--- queen.renew_lease_json: does the same as queen.renew_lease, but returns JSON text. Made for the sidecar, queen's HTTP
--- server.
---
--- Arguments:
---   lease_id  The same as in queen.renew_lease.
---   seconds   The same as in queen.renew_lease.
--- Result: A JSON object with success, renewed (the number of partitions), newExpiresAt, expiresAt and lease_expires_at.
---         newExpiresAt, expiresAt and lease_expires_at all contain the new end of the lease, or null if it has ended or
---         expired.
--- Errors: The same as in queen.renew_lease.
--- Tables: The same as in queen.renew_lease.
--- Locks: The same as in queen.renew_lease.
-CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
-    AS 'MODULE_PATHNAME', 'queen_renew_lease_json';
-
-COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
-'renew_lease with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.renew_lease_json(gen_random_uuid());';
-REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
-
--- functions/renew_leases.sql
-
--- queen.renew_leases: extends leases, and returns the messages that they still contain.
---
--- Extends each lease like queen.renew_lease. A consumer that processes several messages at once should stop processing a
--- message that the result does not contain, because queen.cancel has cancelled it, or its lease has ended.
---
--- If another transaction is acknowledging messages of a parallel partition, the call does not wait for that transaction,
--- and does not extend the lease of these messages. No other consumer gets them while the transaction is open.
---
--- Arguments:
---   lease_ids  The lease ids that queen.pop returned.
---   seconds    Number of seconds for which the leases must last from now on, 1 to 604800.
--- Result: One row for consecutive messages of a lease, with the offsets of the first and the last one. No row if the lease
---         has ended or expired.
--- Errors: 22023 (seconds is out of range).
--- Tables: queen.cursor, queen.delivery, queen.ready (written).
--- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
-CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
-    RETURNS TABLE (lease_id uuid, partition_id uuid, first_offset bigint, last_offset bigint, expires_at timestamptz)
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
-    AS 'MODULE_PATHNAME', 'queen_renew_leases';
-
-COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
-'Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
-Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
-REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
-
--- functions/replay_canary.sql
+-- functions/internal/replay_canary.sql
 
 -- queen.replay_canary: returns the outcomes of a replay plan's canary, which are its first messages. Internal: no role
 -- may call this function.
@@ -5372,7 +6172,7 @@ COMMENT ON FUNCTION queen.replay_canary(uuid, int) IS
 Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
 
--- functions/replay_digest.sql
+-- functions/internal/replay_digest.sql
 
 -- queen.replay_digest: returns a hash of everything that a replay plan decides. Internal: no role may call this
 -- function.
@@ -5404,7 +6204,7 @@ COMMENT ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) IS
 Example: SELECT queen.replay_digest(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;';
 REVOKE ALL ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) FROM PUBLIC;
 
--- functions/replay_failed_again.sql
+-- functions/internal/replay_failed_again.sql
 
 -- queen.replay_failed_again: records in replay plans that a replayed message has failed again, when the new dead letter
 -- is deleted. Internal: only a trigger of queen.dead_letter_record calls this function.
@@ -5443,694 +6243,7 @@ CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_reco
     REFERENCING OLD TABLE AS before
     FOR EACH STATEMENT EXECUTE FUNCTION queen.replay_failed_again();
 
--- functions/resume_group.sql
-
--- queen.resume_group: resumes a paused consumer group in one queue.
---
--- The call wakes waiting pops of the group. If the queue's option autoPauseCount had paused the group, earlier failures
--- no longer count towards the next pause.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
--- Result: true, or false if the group was not paused.
--- Errors: QN001 (invalid name); QN013 (no such queue).
--- Tables: queen.subscription (updated); queen.dlq_event (written).
--- Locks: The same as in queen.pause_group.
-CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
-    RETURNS boolean
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_resume_group';
-
-COMMENT ON FUNCTION queen.resume_group(text, text) IS
-'Resumes a paused consumer group in a queue. Returns false if it was not paused.
-Example: SELECT queen.resume_group(''orders'', ''billing'');';
-REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
-
--- functions/run_maintenance.sql
-
--- queen.run_maintenance: applies retention and removes unused rows, in short transactions, but only the work that is
--- necessary now.
---
--- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work
--- automatically. Call the function in a loop only if neither background workers nor a sidecar run. All callers share
--- one schedule: they process all queues and tenants every 30 seconds, or less often if this takes longer than 1.5
--- seconds. The function does nothing if queen.automatic_maintenance is off. To do all work at once, use queen.maintain,
--- which does not remove partitions without messages.
---
--- Arguments:
---   max_ms  Return after this many milliseconds, or earlier if there is no more work.
---   result  Only returns the result; the value that you pass is ignored.
--- Result: result is {"nextMs": milliseconds until the next work is necessary}. 0 means that there is more work now.
--- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
--- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
--- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
-CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_run_maintenance';
-
-COMMENT ON PROCEDURE queen.run_maintenance(int, jsonb) IS
-'Applies retention and removes unused rows, in short transactions. Not allowed inside a transaction block.
-Example: CALL queen.run_maintenance();';
-REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
-
--- functions/run_replays.sql
-
--- queen.run_replays: runs the replay plans that have been started.
---
--- The procedure commits after each batch of messages. The background workers (which need shared_preload_libraries) and
--- the sidecar, queen's HTTP server, call this procedure automatically, so call it in a loop only if neither of them
--- runs. Several sessions can call the procedure at the same time: together they keep to each plan's rate, and no
--- message is replayed twice or lost, even if a call is interrupted.
---
--- Arguments:
---   max_ms       Return after this many milliseconds, or earlier if no plan is running.
---   all_tenants  If true, run the plans of all tenants instead of those of the session's tenant. Only for roles that
---                may set queen.tenant.
---   result       Only returns the result; the value that you pass is ignored.
--- Result: result: {"handled": number of dead letters that were replayed, failed or skipped, "running": whether there is
---         more to do}.
--- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
---         without the right to set queen.tenant).
--- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
---         tables of queen.push_batch.
--- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
---        waits 50 ms for a lock is undone, and tried again later.
-CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_run_replays';
-
-COMMENT ON PROCEDURE queen.run_replays(int, boolean, jsonb) IS
-'Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
-Example: CALL queen.run_replays(1000);';
-REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
-
--- functions/run_timers.sql
-
--- queen.run_timers: stores the scheduled messages whose time has come, in short transactions.
---
--- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work.
--- queen.wait does it if no background worker runs. Call the function in a loop only if you use none of them. Any number
--- of sessions can call it: each message is stored exactly once, even if a call is interrupted. The function does nothing
--- if queen.fire_timers is off.
---
--- Arguments:
---   max_ms       Return after this many milliseconds, or earlier if no message is due.
---   all_tenants  If true, store the messages of all tenants instead of those of the session's tenant. Only for roles
---                that may set queen.tenant.
---   result       Output only. The value that you pass is ignored.
--- Result: result is {"nextMs": milliseconds until the next call is useful}. 0 means that more messages are due now.
--- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
---         without the right to set queen.tenant).
--- Tables: queen.timer (read, updated, deleted from); the tables of queen.push_batch.
--- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
---        waits at most 50 ms for a partition, and then tries again later.
-CREATE PROCEDURE queen.run_timers(max_ms int DEFAULT 1000, all_tenants boolean DEFAULT false, INOUT result jsonb DEFAULT NULL)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_run_timers';
-
-COMMENT ON PROCEDURE queen.run_timers(int, boolean, jsonb) IS
-'Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
-Example: CALL queen.run_timers();';
-REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
-
--- functions/search_messages.sql
-
--- queen.search_messages: searches payloads for a limited time, newest messages first.
---
--- Arguments:
---   condition  Find messages for which the first result of this JSON path is neither missing nor false nor null.
---   queue      Search only this queue.
---   partition  Search only partitions with this name.
---   "from"     Search only messages stored at or after this time.
---   "to"       Search only messages stored before this time.
---   status     Search only messages with this status, as in queen.messages.
---   after      Continue a search: the value of next from the previous call, or the page_cursor of a message.
---   max_rows   Stop after this many matching messages.
---   max_ms     Stop after this many milliseconds.
---   redacted   If true, search the payloads as queen.messages returns them with redacted => true.
--- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
---         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
---         next is NULL if the search has reached the last message.
--- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
---         segment format).
--- Tables: The same as in queen.messages.
--- Locks: None.
-CREATE FUNCTION queen.search_messages(
-    condition jsonpath,
-    queue text DEFAULT NULL,
-    partition text DEFAULT NULL,
-    "from" timestamptz DEFAULT NULL,
-    "to" timestamptz DEFAULT NULL,
-    status text DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 100,
-    max_ms int DEFAULT 1000,
-    redacted boolean DEFAULT false,
-    OUT partition_ids uuid[], OUT offsets bigint[], OUT searched bigint, OUT back timestamptz, OUT next text
-)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
-    AS 'MODULE_PATHNAME', 'queen_search_messages';
-
-COMMENT ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) IS
-'Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
-Example: SELECT m.* FROM queen.search_messages(''$.id == 1'', ''orders'') s, queen.messages_at(s.partition_ids, s.offsets) m;';
-REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) FROM PUBLIC;
-
--- functions/seek.sql
-
--- queen.seek: sets the position from which a consumer group continues.
---
--- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
--- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
--- to_timestamp.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group. If the group does not exist, the call creates it.
---   to_end          If true, continue after the last message.
---   to_timestamp    Continue with the first messages stored at or after this time. A time before the first message
---                   means the beginning.
---   partition       Move the group only in this partition. NULL means all partitions.
--- Result: The number of partitions in which the group's position was set.
--- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
---         to_timestamp).
--- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
---         queen.delivery, queen.ready (written).
--- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
---        A seek in a parallel partition also stops the group's pops in all parallel partitions until then.
-CREATE FUNCTION queen.seek(
-    queue text,
-    consumer_group text,
-    to_end boolean DEFAULT NULL,
-    to_timestamp timestamptz DEFAULT NULL,
-    partition text DEFAULT NULL
-)
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_seek';
-
-COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
-'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
-Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
-REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
-
--- functions/seek_preview.sql
-
--- queen.seek_preview: returns what a call of queen.seek with the same arguments would do, and changes nothing.
---
--- Arguments: The same as in queen.seek.
--- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
---         the number of messages that the group has settled, and would get again. skipped is the number of messages that
---         the group has not settled, and would not get any more.
--- Errors: The same as in queen.seek.
--- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
--- Locks: None.
-CREATE FUNCTION queen.seek_preview(
-    queue text,
-    consumer_group text,
-    to_end boolean DEFAULT NULL,
-    to_timestamp timestamptz DEFAULT NULL,
-    partition text DEFAULT NULL,
-    OUT partitions bigint, OUT again bigint, OUT skipped bigint
-)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000
-    AS 'MODULE_PATHNAME', 'queen_seek_preview';
-
-COMMENT ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) IS
-'Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
-Example: SELECT * FROM queen.seek_preview(''orders'', ''billing'', to_end => true);';
-REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
-
--- functions/set_compatibility.sql
-
--- queen.set_compatibility: gives this database the behaviour of release 0.0.1, or the current one.
---
--- The choice applies to all tenants, and to all sessions from the commit on. Existing queues keep their options.
---
--- Arguments:
---   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
--- Result: The same as in queen.compatibility.
--- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
--- Tables: queen.compatible_release (inserted, deleted).
--- Locks: May wait for another transaction that has called this function.
-CREATE FUNCTION queen.set_compatibility(release text)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE
-    AS 'MODULE_PATHNAME', 'queen_set_compatibility';
-
-COMMENT ON FUNCTION queen.set_compatibility(text) IS
-'Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
-Example: SELECT queen.set_compatibility(NULL);';
-REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
-
--- functions/set_subscription.sql
-
--- queen.set_subscription: changes where a consumer group starts in partitions that it has not read yet.
---
--- In partitions that the group has already read, its position does not change: use queen.seek for them.
---
--- Arguments:
---   consumer_group  Name of the consumer group.
---   start_at        The group starts with the first messages stored at or after this time. A time before the first
---                   message means the beginning.
--- Result: The number of queues to which the group is subscribed.
--- Errors: QN001 (invalid name); 22023 (start_at is NULL).
--- Tables: queen.queue (read); queen.subscription, queen.ready (written).
--- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
---        parallel partitions.
-CREATE FUNCTION queen.set_subscription(consumer_group text, start_at timestamptz)
-    RETURNS bigint
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
-    AS 'MODULE_PATHNAME', 'queen_set_subscription';
-
-COMMENT ON FUNCTION queen.set_subscription(text, timestamptz) IS
-'Changes where a consumer group starts in partitions that it has not read yet. Returns the number of its queues.
-Example: SELECT queen.set_subscription(''billing'', now() - interval ''1 day'');';
-REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
-
--- functions/status.sql
-
--- queen.status: returns current problems, and how far the consumer groups are behind.
---
--- Arguments:
---   max_groups  Return at most this many consumer groups. NULL returns all.
--- Result: {"at", "totals", "attention", "groups", "more"}.
---         totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are those of
---         the slowest consumer group in each partition. stored and settled count all messages since the partitions were
---         created, so the differences between two calls are the messages that were pushed and processed in between.
---         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
---         up to 50 plans. The kinds are:
---           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
---           no_worker_slot  no background worker can start, because all max_worker_processes are in use
---           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
---                         (new ones, over the last ten minutes), owner and runbook
---           paused        a paused consumer group; also by
---           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
---           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
---           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
---                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
---                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
---           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
---                         message
---           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
---           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
---           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
---           added_column  a column that an administrator has added to a table of queen; text has the remedy
---         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
---         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
---         not processed. group is null for a queue with messages that no group reads.
---         more: the number of groups that are not in the list.
--- Errors: None.
--- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
--- Locks: The call never waits for a lock.
-CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
-    RETURNS json
-    LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
-    SET search_path = pg_catalog, pg_temp
-    SET jit = off
-    AS $$
-#variable_conflict use_column
-DECLARE
-    me     constant uuid := queen.current_tenant();
-    now    constant timestamptz := clock_timestamp();
-    result json;
-BEGIN
-    WITH depth AS MATERIALIZED (
-        SELECT d.*, round(coalesce(extract(epoch FROM now - d.oldest_unsettled_at), 0), 1) AS behind,
-               count(d.consumer_group) OVER (PARTITION BY d.queue) AS groups
-          FROM queen.depths() d),
-    place AS MATERIALIZED (
-        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
-               s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
-               row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
-          FROM depth d
-          LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
-          LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
-         WHERE d.consumer_group IS NOT NULL OR d.groups = 0 AND d.messages > 0),
-    failure AS MATERIALIZED (SELECT * FROM queen.dlq_failures(max_rows => 10)),
-    plan AS MATERIALIZED (
-        SELECT * FROM queen.replay_plan p
-         WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
-         ORDER BY p.planned_at DESC LIMIT 50),
-    -- Messages with the number of their deliveries that have ended without an answer.
-    unanswered AS MATERIALIZED (
-        SELECT g.queue, g.consumer_group, g.rank, m.*
-          FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
-                                ORDER BY w.rank LIMIT 50) w
-                 WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
-         CROSS JOIN LATERAL (
-               (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
-                       d.attempts - d.failures - (d.lease_id IS NOT NULL AND d.due_at > now)::int AS deliveries
-                  FROM queen.delivery d WHERE d.gid = g.gid ORDER BY d.pid, d.due_at LIMIT 200)
-                UNION ALL
-               -- Bytes 8 to 11 of `deliveries` count the first unsettled message, little-endian.
-               SELECT c.pid, c.passed + 1, 1,
-                      (SELECT sum(get_byte(c.deliveries, 8 + n) << 8 * n)::int FROM unnest('{0,1,2,3}'::int[]) n)
-                          - c.retries - coalesce(c.expires_at > now, false)::int
-                 FROM ((SELECT r.pid FROM queen.ready r WHERE r.gid = g.gid ORDER BY r.due_at LIMIT 200)
-                        UNION
-                       (SELECT w.pid FROM queen.cursor w WHERE w.gid = g.gid AND NOT g.registered ORDER BY w.pid LIMIT 200)) h
-                CROSS JOIN LATERAL (SELECT * FROM queen.stored_position w WHERE w.pid = h.pid AND w.gid = g.gid OFFSET 0) c
-                WHERE length(c.deliveries) >= 12 AND c.passed + 1 >= c.log_start AND coalesce(c.not_before <= now, true)) m
-         WHERE m.deliveries >= 5),
-    item(urgency, since, item) AS (
-        SELECT 0, NULL, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
-         UNION ALL
-        SELECT 10, NULL::timestamptz, json_build_object(
-                   'kind', 'lost_hints', 'count', m.lost_hints,
-                   'text', 'Housekeeping has replaced lost delivery hints, which had delayed messages. The log of PostgreSQL names the queues.')
-          FROM queen.maintenance m WHERE m.lost_hints > 0
-         UNION ALL
-        SELECT 1, f.first_failed_at, json_build_object(
-                   'kind', 'dead_letters', 'queue', f.queue, 'group', f.consumer_group, 'count', f.pending + f.approved,
-                   'since', f.first_failed_at,
-                   'perMinute', (SELECT round(sum(n) / 10, 1) FROM unnest(f.last_hour[51:60]) n),
-                   'fingerprint', f.fingerprint, 'class', f.failure_class, 'code', f.error_code,
-                   -- Show the text that all errors with this fingerprint have in common.
-                   'text', regexp_replace(left(f.error, 200), '\d+', '#', 'g'), 'owner', f.owner, 'runbook', f.runbook)
-          FROM failure f
-         UNION ALL
-        (SELECT 2, g.paused_at, json_build_object(
-                    'kind', 'paused', 'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.paused_at,
-                    'by', (SELECT e.actor FROM queen.dlq_event e
-                            WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = g.queue
-                              AND e.consumer_group = g.consumer_group ORDER BY e.seq DESC LIMIT 1),
-                    'text', g.pause_reason)
-           FROM place g WHERE g.paused_at IS NOT NULL ORDER BY g.rank LIMIT 10)
-         UNION ALL
-        SELECT 3, p.planned_at, json_build_object(
-                   'kind', 'approval', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned, 'since', p.planned_at,
-                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
-          FROM plan p WHERE p.state = 'planned' AND p.needs_approval
-         UNION ALL
-        SELECT 4, p.started_at, json_build_object(
-                   'kind', 'canary_done', 'planId', p.plan_id, 'queue', p.queue, 'count', p.planned - p.next_n,
-                   'since', (SELECT i.done_at FROM queen.replay_item i WHERE i.plan_id = p.plan_id AND i.n = p.next_n - 1),
-                   'by', p.planned_by, 'expiresAt', p.expires_at, 'text', p.reason)
-          FROM plan p WHERE p.state = 'canary_done'
-         UNION ALL
-        (SELECT DISTINCT ON (u.rank) 5, NULL::timestamptz, json_build_object(
-                    'kind', 'redelivered', 'queue', u.queue, 'group', u.consumer_group,
-                    'count', sum(u.messages) OVER (PARTITION BY u.rank),
-                    'partitionId', (SELECT p.partition_id FROM queen.partition p WHERE p.pid = u.pid),
-                    'offset', u.first_offset, 'deliveries', u.deliveries,
-                    'text', format('A message was delivered to group %s %s times without an answer, and may be killing its '
-                                   'consumers. Set the queue option maxDeliveries to make such messages dead letters.',
-                                   u.consumer_group, u.deliveries))
-           FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
-         UNION ALL
-        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
-                    'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
-                    'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
-           FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
-                  WHERE w.paused_at IS NULL AND w.behind > 300) g
-          WHERE g.place <= 10)
-         UNION ALL
-        (SELECT 8, NULL, json_build_object('kind', 'unprotected', 'queue', u.queue, 'count', u.n)
-           FROM (SELECT f.queue, count(*) AS n
-                   FROM failure f
-                   JOIN queen.queue q ON q.tenant = me AND q.name = f.queue
-                   JOIN queen.dead_letter_record r ON r.id = f.newest_id
-                  WHERE q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt')
-                    AND (r.redaction = 'none' OR q.options::json ->> 'deadLetterPayload' = 'encrypt' AND r.redaction = 'redacted')
-                  GROUP BY f.queue) u)
-         UNION ALL
-        (SELECT 9, NULL, json_build_object('kind', 'added_column', 'text', a.problem) FROM queen.added_columns() a LIMIT 10))
-    SELECT json_build_object(
-               'at', now,
-               'totals', (SELECT json_build_object(
-                                     'queues', count(*), 'waiting', coalesce(sum(d.pending), 0),
-                                     'inProgress', coalesce(sum(d.processing), 0),
-                                     'deadLetters', coalesce((SELECT max(f.total_messages) FROM failure f), 0),
-                                     'stored', coalesce(sum(d.settled + d.total_lag), 0), 'settled', coalesce(sum(d.settled), 0))
-                            FROM depth d WHERE d.consumer_group IS NULL),
-               'attention', (SELECT coalesce(json_agg(i.item ORDER BY i.urgency, i.since), '[]') FROM item i),
-               'groups', (SELECT coalesce(json_agg(json_build_object(
-                                     'queue', g.queue, 'group', g.consumer_group, 'waiting', g.pending, 'inProgress', g.processing,
-                                     'behindSeconds', g.behind, 'stored', g.settled + g.total_lag, 'settled', g.settled,
-                                     'paused', g.paused_at IS NOT NULL) ORDER BY g.rank), '[]')
-                            FROM place g WHERE max_groups IS NULL OR g.rank <= max_groups),
-               'more', (SELECT count(*) FROM place g WHERE g.rank > max_groups))
-      INTO result;
-    RETURN result;
-END
-$$;
-
-COMMENT ON FUNCTION queen.status(int) IS
-'Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
-Example: SELECT a ->> ''kind'' AS kind, a ->> ''queue'' AS queue, a ->> ''count'' AS count FROM json_array_elements(queen.status() -> ''attention'') a;';
-REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
-
--- functions/tail_messages.sql
-
--- queen.tail_messages: returns the messages that were committed since the last call, without consuming them.
---
--- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
--- between two calls.
---
--- Arguments:
---   queue      Queue name.
---   partition  Return only messages of this partition.
---   after      The value of next from the previous call. NULL returns the newest messages of all.
---   max_rows   Return at most this many messages, the newest ones.
--- Result: partition_ids and offsets of the messages, newest first, for queen.messages_at. skipped is the number of new
---         messages that max_rows has left out. No message is returned twice, and a message is never missed because its
---         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
---         messages are returned only after its end.
--- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
--- Tables: queen.queue, queen.partition, queen.segment (read).
--- Locks: None.
-CREATE FUNCTION queen.tail_messages(
-    queue text,
-    partition text DEFAULT NULL,
-    after text DEFAULT NULL,
-    max_rows int DEFAULT 100,
-    OUT partition_ids uuid[], OUT offsets bigint[], OUT skipped bigint, OUT next text
-)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
-    AS 'MODULE_PATHNAME', 'queen_tail_messages';
-
-COMMENT ON FUNCTION queen.tail_messages(text, text, text, int) IS
-'Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
-Example: SELECT m.* FROM queen.tail_messages(''orders'') t, queen.messages_at(t.partition_ids, t.offsets) m;';
-REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
-
--- functions/timer.sql
-
--- queen.timer: returns a message that is scheduled for later, with its payload.
---
--- The view queen.timers lists scheduled messages without their payloads.
---
--- Arguments:
---   queue      Queue name.
---   timer_key  The timer_key of the push, or its message id if it had none.
---   redacted   If true, redact the message as queen.messages does.
--- Result: The message, with the status scheduled. created_at is the time at which it will be stored. partition_id,
---         offset and segment_offset are NULL. The whole row is NULL if no message is scheduled with this key.
--- Errors: None.
--- Tables: queen.timer, queen.queue (read).
--- Locks: None.
-CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
-    RETURNS queen.stored_message
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100
-    AS 'MODULE_PATHNAME', 'queen_timer';
-
-COMMENT ON FUNCTION queen.timer(text, text, boolean) IS
-'Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
-Example: SELECT payload FROM queen.timer(''reminders'', ''invoice-7'');';
-REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
-
--- functions/timers_json.sql
-
--- queen.timers_json: schedules and cancels messages, with JSON text as argument and result. For the sidecar, queen's HTTP
--- server.
---
--- In SQL, use the argument delay of queen.push, and queen.cancel_timer.
---
--- Arguments:
---   operations  A request body of the Queen MQ API: an array of at most 256 operations, or an object {"operations":
---               [...]}. An operation is {"op": "schedule", "queue", "timerKey", "delayMs", "txn", "payload", "partition"}
---               or {"op": "cancel", "queue", "timerKey"}. txn is the transaction id of the message, and payload its
---               JSON in base64. Each timer can occur only once.
---   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
--- Result: {"results": [{"ok", "status", "queue", "timerKey", "txn", "messageId", "deliverAt"}, ...]} in the order of the
---         operations. status is scheduled, rescheduled, cancelled or absent.
--- Errors: QN029 (an operation is invalid); QN030 (delayMs is more than queen.timer_horizon_days); QN003 (a payload has
---         more than 1 MiB); QN009, QN010 (the queue is encrypted and there is no valid encryption key). After an error,
---         nothing has changed.
--- Tables: queen.timer (written, deleted from); queen.queue (read).
--- Locks: The rows of the timers, in ascending order, until the transaction ends.
-CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
-    AS 'MODULE_PATHNAME', 'queen_timers_json';
-
-COMMENT ON FUNCTION queen.timers_json(text, text) IS
-'Schedules and cancels messages, with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.timers_json(''[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]'');';
-REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
-
--- functions/trace_names.sql
-
--- queen.trace_names: lists the names of trace events, the most recently used first.
---
--- The cost grows with the number of names, and with the number of events that have the returned names.
---
--- Arguments:
---   max_rows  Return at most this many rows.
---   skip      Skip this many rows first.
---   name      Return only the row of this name.
--- Result: One row for each name, with the number of its trace events, the number of their messages, and the time of the
---         last event. total is the number of all names, and is the same in each row.
--- Errors: 22023 (max_rows or skip is negative).
--- Tables: queen.trace_name (read).
--- Locks: None.
-CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
-    RETURNS TABLE (trace_name text, trace_count bigint, message_count bigint, last_seen_at timestamptz, total bigint)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50
-    AS 'MODULE_PATHNAME', 'queen_trace_names';
-
-COMMENT ON FUNCTION queen.trace_names(int, int, text) IS
-'Lists the names of trace events with counts, the most recently used first.
-Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();';
-REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
-
--- functions/traces.sql
-
--- queen.traces: returns the trace events of one message, oldest first.
---
--- Arguments:
---   partition_id    Partition of the message, even if it no longer exists.
---   transaction_id  Transaction id of the message.
--- Result: One row for each trace event.
--- Errors: 22023 (an argument is NULL).
--- Tables: queen.trace (read).
--- Locks: None.
-CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
-    RETURNS SETOF queen.trace_event
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 10
-    AS 'MODULE_PATHNAME', 'queen_traces';
-
-COMMENT ON FUNCTION queen.traces(uuid, text) IS
-'Returns the trace events of one message, oldest first.
-Example: SELECT t.* FROM queen.partitions p, queen.traces(p.partition_id, ''order-1'') t WHERE p.queue = ''orders'';';
-REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
-
--- functions/traces_by_name.sql
-
--- queen.traces_by_name: returns the trace events with one name, newest first.
---
--- The events can belong to different messages. The order is stable, so you can get the next page with skip.
---
--- Arguments:
---   name      The trace name, compared by bytes.
---   max_rows  Return at most this many rows.
---   skip      Skip this many rows first.
--- Result: One row for each trace event.
--- Errors: 22023 (name is NULL, or max_rows or skip is negative).
--- Tables: queen.trace, queen.trace_name (read).
--- Locks: None.
-CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
-    RETURNS SETOF queen.trace_event
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 100
-    AS 'MODULE_PATHNAME', 'queen_traces_by_name';
-
-COMMENT ON FUNCTION queen.traces_by_name(text, int, int) IS
-'Returns the trace events with one name, newest first.
-Example: SELECT created_at, queue, transaction_id, event_type, data FROM queen.traces_by_name(''order-1'');';
-REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
-
--- functions/transaction.sql
-
--- queen.transaction: pushes and acknowledges messages in one call. Either all operations succeed, or none has an
--- effect.
---
--- The function is for programs that use JSON, and that process messages of one queue and push the results to another
--- queue exactly once. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
---
--- If an operation fails, the call undoes all its operations and returns success false. A failed operation raises no
--- error, so the caller's transaction can continue. An operation also fails if it pushes a transaction id that the
--- partition already has.
---
--- Arguments:
---   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
---               is {"type": "push", "items": [...]}, with items as in queen.push_batch, or {"type": "ack",
---               "transactionId", "partitionId", "status", "consumerGroup", "leaseId", "error"}. The object can also have
---               a list timers, with operations as in queen.timers_json.
--- Result: {"transactionId", "success", "results": [...]}. After a failure, success is false, results is empty, and
---         reason and error describe the cause.
--- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
---         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
--- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
--- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
---        ascending order, until the transaction ends.
-CREATE FUNCTION queen.transaction(operations json)
-    RETURNS jsonb
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
-    AS 'MODULE_PATHNAME', 'queen_transaction';
-
-COMMENT ON FUNCTION queen.transaction(json) IS
-'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
-Requires both roles, queen_producer and queen_consumer.
-Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
-REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
-
--- functions/transaction_json.sql
-
--- queen.transaction_json: does the same as queen.transaction, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
---
--- The caller needs only the role queen_sidecar, because the sidecar has checked the rights of its client.
---
--- Arguments:
---   operations  A request body of the Queen MQ API: {"operations": [...], "requiredLeases": [...]} or an array of
---               operations. A push has either the fields of one message, or a list items. The payload is in the key
---               payload or data; if both keys are missing, the payload is {}. A traceId that is not a UUID is ignored.
---               kv must be missing, null or empty. timers is a list of operations as in queen.timers_json. An unknown
---               status counts as failed.
---   producer    Name of the client that has sent the messages. NULL means that the client is unknown.
--- Result: The same as in queen.transaction, as JSON text.
--- Errors: QN008 (the Queen MQ API does not allow these operations; or producer has control characters); QN029 (invalid
---         timers).
--- Tables: The same as in queen.transaction.
--- Locks: The same as in queen.transaction.
-CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
-    RETURNS text
-    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
-    AS 'MODULE_PATHNAME', 'queen_transaction_json';
-
-COMMENT ON FUNCTION queen.transaction_json(text, text) IS
-'transaction with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.transaction_json(''[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]'', ''ada'');';
-REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
-
--- functions/verify.sql
-
--- queen.verify: checks all stored data for damage.
---
--- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
--- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
--- pops would not find. It also reports a restore that is not complete. The function changes nothing. Pushes, pops and
--- acks can continue during the call.
---
--- Arguments:
---   queue  Check only this queue.
--- Result: One row for each problem. No rows if everything is correct. base_offset is the first offset of the affected
---         segment, or NULL if the problem is not in a segment.
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
--- Locks: None.
-CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
-    RETURNS TABLE (partition_id uuid, base_offset bigint, problem text)
-    LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 10
-    AS 'MODULE_PATHNAME', 'queen_verify';
-
-COMMENT ON FUNCTION queen.verify(text) IS
-'Checks the stored data. Returns one row for each problem, and none if everything is correct.
-Example: SELECT * FROM queen.verify(''orders'');';
-REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
-
--- functions/verify_tables.sql
+-- functions/internal/verify_tables.sql
 
 -- queen.verify_tables: compares the tables with their indexes and with each other. Internal: queen.verify calls this
 -- function last.
@@ -6227,119 +6340,6 @@ COMMENT ON FUNCTION queen.verify_tables(uuid, text) IS
 'Part of verify: compares the tables with their indexes and with each other.
 Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);';
 REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
-
--- functions/wait.sql
-
--- queen.wait: sleeps until a consumer group may find a message in a queue.
---
--- The procedure does not reserve messages. Call queen.pop next, which returns no message if another consumer was
--- faster. Unlike a function, a procedure holds no snapshot while it sleeps, so vacuum can remove dead rows. If the
--- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
--- call checks for messages periodically.
---
--- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
--- it gets those since the first wait.
---
--- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
--- queen.run_timers does.
---
--- Arguments:
---   queue           Queue name.
---   consumer_group  Name of the consumer group.
---   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
---   ready           Only returns the result; the value that you pass is ignored.
--- Result: ready is true if there may be a message, and false after the timeout.
--- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
---         negative).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
---         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
--- Locks: None while it sleeps.
-CREATE PROCEDURE queen.wait(
-    queue text,
-    consumer_group text,
-    timeout_ms int,
-    INOUT ready boolean DEFAULT NULL
-)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_wait';
-
-COMMENT ON PROCEDURE queen.wait(text, text, int, boolean) IS
-'Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
-Not allowed inside a transaction block.
-Example: CALL queen.wait(''orders'', ''billing'', 5000);';
-REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
-
--- functions/wait_any.sql
-
--- queen.wait_any: sleeps until a consumer group may find a message in any of several queues.
---
--- With this procedure, a worker of several queues needs only one waiting connection. In all other respects, the procedure
--- works like queen.wait.
---
--- Arguments:
---   queues          Names of the queues, at least one. They need not exist yet.
---   consumer_group  Name of the consumer group, the same in all queues.
---   timeout_ms      Sleep at most this many milliseconds. 0 checks once and returns.
---   ready           Only returns the result; the value that you pass is ignored.
--- Result: ready has the names of the queues in which there may be a message, in the order of queues. ready is empty after
---         the timeout.
--- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
---         negative, or queues is NULL, is empty or contains NULL).
--- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
---         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
--- Locks: None while it sleeps.
-CREATE PROCEDURE queen.wait_any(
-    queues text[],
-    consumer_group text,
-    timeout_ms int,
-    INOUT ready text[] DEFAULT NULL
-)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_wait_any';
-
-COMMENT ON PROCEDURE queen.wait_any(text[], text, int, text[]) IS
-'Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
-Returns the names of the queues. Not allowed inside a transaction block.
-Example: CALL queen.wait_any(''{orders,refunds}'', ''billing'', 5000);';
-REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
-
--- functions/wait_changes.sql
-
--- queen.wait_changes: sleeps until a commit has changed any queue. Made for the sidecar, queen's HTTP server.
---
--- The sidecar calls the procedure in a loop to learn when its waiting pops may find messages. To miss no commit, each
--- call passes the position that the previous call has returned. The procedure reports pushes, released leases and
--- seeks. The procedure does not report messages that become available because time passes (queen.due_json does), nor
--- transactions that COMMIT PREPARED commits. Unlike a function, a procedure holds no snapshot while it sleeps.
---
--- queen keeps the last 8192 changes in shared memory, which needs the library in shared_preload_libraries. Without the
--- library, a call sleeps at most 50 ms and then reports that all queues may have changed.
---
--- Arguments:
---   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
---               current position at once.
---   timeout_ms  Sleep at most this many milliseconds. 0 checks once and returns.
---   changes     Only returns the result; the value that you pass is ignored.
--- Result: changes is a JSON object with position, for the next call, and either queues or all. queues lists the tenant
---         and name of each queue that has changed, for all tenants, at most 1000; the next call returns further queues.
---         The list is empty after the timeout. all is true if any queue may have changed, because since is too old or
---         from before a restart of PostgreSQL, or because a queue was dropped.
--- Errors: 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
--- Tables: queen.queue (read).
--- Locks: None.
-CREATE PROCEDURE queen.wait_changes(
-    since text,
-    timeout_ms int,
-    INOUT changes text DEFAULT NULL
-)
-    LANGUAGE c
-    AS 'MODULE_PATHNAME', 'queen_wait_changes';
-
-COMMENT ON PROCEDURE queen.wait_changes(text, int, text) IS
-'Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
-Not allowed inside a transaction block.
-Example: CALL queen.wait_changes(NULL, 5000);';
-REVOKE ALL ON PROCEDURE queen.wait_changes(text, int, text) FROM PUBLIC;
 
 -- 40-views.sql
 
@@ -6833,112 +6833,112 @@ $rights$;
 
 GRANT USAGE ON SCHEMA queen
    TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator;
 GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.depth(bigint, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
+GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval) TO queen_consumer;
+GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
+GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) TO queen_viewer;
+GRANT EXECUTE ON FUNCTION queen.read(uuid, bigint, int) TO queen_viewer;
+GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.actor() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_ancestry(uuid) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_approve(uuid, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_cancel_plan(uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_stats(text, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_approve(uuid, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_cancel_plan(uuid, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_resume_plan(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_run(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.dlq_stats(text, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_widen(uuid) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval) TO queen_consumer;
-GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
-   TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.push_batch_json(text) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
-GRANT EXECUTE ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) TO queen_viewer;
-GRANT EXECUTE ON FUNCTION queen.read(uuid, bigint, int) TO queen_viewer;
-GRANT EXECUTE ON FUNCTION queen.record_counts(boolean) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.record_reveal(uuid, bigint) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.renew_lease_json(uuid, int) TO queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_replays(int, boolean, jsonb) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
-GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces(uuid, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.traces_by_name(text, int, int) TO queen_viewer, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.transaction_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.decode_segment(bytea) TO queen_admin;
+GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON PROCEDURE queen.run_maintenance(int, jsonb) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
-GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
-GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_counts(boolean) TO queen_admin, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.record_reveal(uuid, bigint) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
+   TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.push_batch_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.renew_lease_json(uuid, int) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.transaction_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_changes(text, int, text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.depth(bigint, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.queues TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.partitions TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.consumer_groups TO queen_viewer, queen_sidecar;

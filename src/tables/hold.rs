@@ -4,7 +4,7 @@
 //! arrived for orphans, and timers and replays would write rows that collide with those still to come. So each
 //! transaction of background work calls [`begin_work`] first.
 //!
-//! The signs are in `sql/functions/hold_reason.sql`. The lock [`Creation::Restore`] keeps a restore from committing a
+//! The signs are in `sql/functions/internal/hold_reason.sql`. The lock [`Creation::Restore`] keeps a restore from committing a
 //! table between the check and the end of the work.
 
 use crate::pg::advisory_lock::{self, Creation};

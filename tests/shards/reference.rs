@@ -39,7 +39,9 @@ async fn examples_of_the_reference_have_the_same_results() {
             continue;
         }
         match &example.expected {
-            Some(expected) => assert_eq!(words(output), words(expected), "docs/reference/sql.md:{}\n{output}", example.line),
+            Some(expected) => {
+                assert_eq!(words(output), words(expected), "docs/reference/sql.md:{}\n{output}", example.line)
+            }
             None => assert!(!output.contains("ERROR:"), "docs/reference/sql.md:{}\n{output}", example.line),
         }
     }
