@@ -32,8 +32,7 @@ pub fn run(root: &Path, postgres: &Postgres, profile: &str) -> Result<()> {
 /// scripts of all versions, and a script that leads from each release to this version.
 pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     let queen = (NAME, "queen.control", schema::assemble(&root.join("sql"))?);
-    let shards =
-        ("queen_shards", "shards/queen_shards.control", fs::read_to_string(root.join("shards/queen_shards.sql"))?);
+    let shards = ("queen_shards", "shards/queen_shards.control", shards_script(&root.join("shards"))?);
     let mut files = Vec::new();
     for (name, control, script) in [queen, shards] {
         let current = Release { version: VERSION.to_owned(), script };
@@ -55,6 +54,14 @@ pub fn extension_files(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
         ));
     }
     Ok(files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect())
+}
+
+/// Returns the install script of `queen_shards`: the scripts in `folder`, in the order of their names.
+fn shards_script(folder: &Path) -> Result<String> {
+    let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "sql"));
+    files.sort();
+    Ok(files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?.join("\n"))
 }
 
 /// Writes a new file, and renames it over the old one. So a running PostgreSQL keeps the library that it has loaded,

@@ -1,0 +1,87 @@
+------------------------------------------------------------------------------------------------------------------------
+-- Routers: helpers of the functions that set_router writes
+------------------------------------------------------------------------------------------------------------------------
+
+CREATE FUNCTION queen_shards.all_shards() RETURNS int[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(SELECT generate_series(0, s.shards - 1) FROM queen_shards.setup s);
+END
+$$;
+
+CREATE FUNCTION queen_shards.of_queue(queue text) RETURNS int LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN queen_shards.of_queue(queen.current_tenant(), $1);
+END
+$$;
+
+-- Returns all shards if the caller names no queue.
+CREATE FUNCTION queen_shards.of_queue_or_all(queue text) RETURNS int[] LANGUAGE sql STABLE AS $$
+    SELECT CASE WHEN $1 IS NULL THEN queen_shards.all_shards() ELSE ARRAY[queen_shards.of_queue($1)] END
+$$;
+
+-- Returns the shard that has these dead letters.
+CREATE FUNCTION queen_shards.of_dead_letters(ids uuid[]) RETURNS int LANGUAGE plpgsql AS $$
+DECLARE
+    shards constant int[] := ARRAY(
+        SELECT s FROM queen_shards.find_dead_letters(queen_shards.reachable(queen_shards.all_shards()), queen_shards.settings(), ids) s);
+BEGIN
+    IF cardinality(shards) > 1 THEN
+        RAISE EXCEPTION 'these dead letters are on the shards %', array_to_string(shards, ', ')
+              USING ERRCODE = 'feature_not_supported', HINT = 'Make a separate call for the dead letters of each queue.';
+    END IF;
+    RETURN coalesce(shards[1], 0);
+END
+$$;
+
+-- Returns the shard of the dead letters with these ids, or that match this filter, which must name a queue.
+CREATE FUNCTION queen_shards.of_selection(ids uuid[], filter jsonb) RETURNS int LANGUAGE plpgsql AS $$
+BEGIN
+    IF ids IS NOT NULL OR filter IS NULL THEN
+        RETURN queen_shards.of_dead_letters(ids);
+    ELSIF filter ->> 'queue' IS NULL THEN
+        RAISE EXCEPTION 'the filter must name a queue, because queues are on several shards' USING ERRCODE = 'feature_not_supported';
+    END IF;
+    RETURN queen_shards.of_queue(filter ->> 'queue');
+END
+$$;
+
+-- Returns the shard of a replay plan.
+CREATE FUNCTION queen_shards.of_plan(id uuid) RETURNS int LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT coalesce(min(s), 0)
+              FROM queen_shards.find_plan(queen_shards.reachable(queen_shards.all_shards()), queen_shards.settings(), id) s);
+END
+$$;
+
+-- Returns the shard of all queues and partitions in the operations of queen.transaction or queen.timers_json.
+CREATE FUNCTION queen_shards.of_operations(request text) RETURNS int LANGUAGE plpgsql AS $$
+DECLARE
+    shards int[];
+BEGIN
+    BEGIN
+        WITH operation AS MATERIALIZED (
+            SELECT o FROM (SELECT request::json AS r) q
+             CROSS JOIN LATERAL (SELECT CASE json_typeof(r) WHEN 'array' THEN r ELSE r -> 'operations' END
+                                  UNION ALL SELECT r -> 'timers' WHERE json_typeof(r) = 'object') l(list)
+             CROSS JOIN LATERAL json_array_elements(l.list) o),
+        item AS (SELECT o FROM operation UNION ALL SELECT i FROM operation CROSS JOIN LATERAL json_array_elements(o -> 'items') i)
+        SELECT array_agg(DISTINCT CASE WHEN o ->> 'queue' IS NOT NULL THEN queen_shards.of_queue(o ->> 'queue')
+                                       ELSE queen_shards.of_partition(o ->> 'partitionId') END)
+          INTO shards FROM item WHERE coalesce(o ->> 'queue', o ->> 'partitionId') IS NOT NULL;
+    EXCEPTION WHEN data_exception THEN
+        NULL;   -- Shard 0 reports the error.
+    END;
+    IF cardinality(shards) > 1 THEN
+        RAISE EXCEPTION 'the operations concern the shards %, but one call can only change one shard', array_to_string(shards, ', ')
+              USING ERRCODE = 'feature_not_supported', HINT = 'Place the queues on the same shard with queen.place.';
+    END IF;
+    RETURN coalesce(shards[1], 0);
+END
+$$;
+
+-- Returns the settings of this session that shards need for a call. The built-in value of queen.default_parallel is sent as an
+-- empty text, so that the compatibility of the shard decides.
+CREATE FUNCTION queen_shards.settings() RETURNS text[] LANGUAGE sql STABLE AS $$
+    SELECT ARRAY[queen.current_tenant()::text, queen.actor(), coalesce(nullif(current_setting('queen.default_parallel'), 'default'), ''),
+                 current_setting('queen.default_subscription_mode')]
+$$;

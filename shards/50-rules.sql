@@ -1,0 +1,56 @@
+------------------------------------------------------------------------------------------------------------------------
+-- Routers: the functions and views of queen
+------------------------------------------------------------------------------------------------------------------------
+
+-- set_router writes two functions for each function of queen. For example, for queen.release(lease_id):
+--   queen_shards.release(shard, settings, lease_id)   PL/Proxy: runs SELECT queen.release(lease_id) on the shard
+--   queen.release(lease_id)                           finds the shard, calls the function above, and handles its errors
+
+-- How a router runs each public function of queen. set_router fails if a function is missing here. {name} is an argument of the
+-- function.
+CREATE VIEW queen_shards.rule AS
+SELECT f.name, r.kind, r.shards, r.detail
+  FROM (VALUES
+    -- Runs on one shard.
+    ('one', 'queen_shards.of_queue({queue})', NULL,
+     'push push_many pop pop_json configure configure_json drop_queue seek seek_preview pause_group resume_group cancel '
+     'cancel_timer timer partition_list group_lag rate tail_messages queue_status dlq_purge dlq_note'),
+    ('one', 'queen_shards.of_partition({partition_id}::text)', NULL,
+     'ack message message_groups message_life read record_reveal record_trace traces dlq_delete'),
+    ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_lease nack release renew_lease renew_lease_json'),
+    ('one', 'queen_shards.of_dead_letters(ARRAY[{dlq_id}])', NULL, 'dlq_move_v1 dlq_delete_row dlq_repair dlq_record_json'),
+    ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_plan dlq_discard dlq_effect dlq_selected'),
+    ('one', 'queen_shards.of_plan({plan_id})', NULL,
+     'dlq_approve dlq_cancel_plan dlq_pause_plan dlq_resume_plan dlq_run dlq_widen dlq_plan_status dlq_plan_records'),
+    ('one', 'queen_shards.of_operations({operations}::text)', NULL, 'transaction transaction_json timers_json'),
+    ('one', '0', NULL, 'compatibility'),
+    -- Runs on several shards, and merges their results. `detail` is the order of the rows.
+    ('all', 'queen_shards.of_queue_or_all({queue})', NULL,
+     'dlq_count dlq_events dlq_stats find_messages history search_messages verify drop_consumer_group dlq_list_json'),
+    ('all', 'queen_shards.of_queue_or_all({queue})', 'failed_at DESC, id DESC', 'dlq dlq_list'),
+    ('all', 'queen_shards.of_queue_or_all({queue})', 'pending + approved DESC', 'dlq_failures'),
+    ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C" DESC', 'messages'),
+    ('all', 'queen_shards.all_shards()', NULL,
+     'delete_traces depths set_subscription status maintain record_counts oldest_transaction find_names dlq_ancestry'),
+    ('all', 'queen_shards.all_shards()', 'last_seen_at DESC', 'trace_names'),
+    ('all', 'queen_shards.all_shards()', 'created_at DESC, id DESC', 'traces_by_name'),
+    ('all', 'ARRAY(SELECT DISTINCT queen_shards.of_partition(id::text) FROM unnest({partition_ids}) id)', NULL, 'messages_at'),
+    ('all', 'ARRAY(SELECT DISTINCT queen_shards.of_lease(id) FROM unnest({lease_ids}) id)', NULL, 'renew_leases'),
+    -- Runs on one shard after the other, until a shard has messages.
+    ('any', 'shard', NULL, 'pop_matching pop_matching_json'),
+    -- Sends each item of a JSON array to its shard. `shards` is the key with the queue or the partition id of an item, and
+    -- `detail` is the call on the shard for its part of the array.
+    ('items', 'queue', '(SELECT json_agg(r)::text FROM queen.push_batch({part}::json) r)', 'push_batch'),
+    ('items', 'queue', 'queen.push_batch_json({part})', 'push_batch_json'),
+    ('items', 'queue', 'queen.due_json({part})', 'due_json'),
+    ('items', 'partitionId', '(SELECT json_agg(r)::text FROM queen.ack_batch({part}::json, $4) r)', 'ack_batch'),
+    ('items', 'partitionId', 'queen.ack_batch_json({part}, $4)', 'ack_batch_json'),
+    ('items', 'acknowledgments', 'queen.ack_many_json({part})', 'ack_many_json'),
+    -- Runs the function of the same name in this extension.
+    ('own', NULL, NULL, 'wait wait_any wait_changes'),
+    -- Procedures that run on all shards.
+    ('each', NULL, NULL, 'run_maintenance run_replays run_timers'),
+    -- Runs in the router.
+    ('local', NULL, NULL, 'help current_tenant actor decode_segment depth offset_before place'),
+    ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
+ CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);
