@@ -207,11 +207,14 @@ Description: {description}
 fn documents(root: &Path) -> Result<Vec<(String, Vec<u8>)>> {
     let mut files: Vec<String> =
         ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE"].map(str::to_owned).into();
-    for folder in ["docs", "docs/internals"] {
-        for page in fs::read_dir(root.join(folder))? {
-            let name = page?.file_name().to_string_lossy().into_owned();
-            if name.ends_with(".md") {
-                files.push(format!("{folder}/{name}"));
+    let mut folders = vec!["docs".to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(root.join(&folder))? {
+            let name = format!("{folder}/{}", entry?.file_name().to_string_lossy());
+            if root.join(&name).is_dir() {
+                folders.push(name);
+            } else if name.ends_with(".md") {
+                files.push(name);
             }
         }
     }
