@@ -7,8 +7,13 @@ use std::path::{Path, PathBuf};
 /// Documents for developers name source files relative to one of these folders.
 const SOURCE_ROOTS: [&str; 6] = ["", "src", "sidecar/src", "crates/queen-core/src", "tests", "docs"];
 
-/// Returns every Markdown file below `folder`, but not those in hidden folders, `target` and `node_modules`.
+/// Returns the Markdown files among [`files`].
 pub fn markdown_files(folder: &Path) -> Vec<PathBuf> {
+    files(folder).into_iter().filter(|file| file.extension().is_some_and(|extension| extension == "md")).collect()
+}
+
+/// Returns every file below `folder`, but not those in hidden folders, `target` and `node_modules`.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -19,7 +24,7 @@ pub fn markdown_files(folder: &Path) -> Vec<PathBuf> {
                 if !name.starts_with('.') && name != "target" && name != "node_modules" {
                     folders.push(path);
                 }
-            } else if path.extension().is_some_and(|extension| extension == "md") {
+            } else {
                 files.push(path);
             }
         }
@@ -95,19 +100,24 @@ fn links(text: &str) -> Vec<(usize, String)> {
 }
 
 /// Returns the anchors that GitHub gives the headings of a document.
-fn anchors(text: &str) -> HashSet<String> {
+pub fn anchors(text: &str) -> HashSet<String> {
     let mut anchors = HashSet::new();
     let headings = prose(text).filter_map(|(_, line)| {
         let title = line.trim_start_matches('#');
         (title.len() < line.len()).then_some(title).and_then(|title| title.strip_prefix(' '))
     });
     for heading in headings {
-        let title = heading.trim().to_lowercase();
-        let characters = title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | ' '));
-        let anchor: String = characters.map(|c| if c == ' ' { '-' } else { c }).collect();
+        let anchor = anchor(heading);
         let repeated = (1..).map(|n| format!("{anchor}-{n}"));
         let unused = std::iter::once(anchor.clone()).chain(repeated).find(|anchor| !anchors.contains(anchor));
         anchors.extend(unused);
     }
     anchors
+}
+
+/// Returns the anchor of the first heading with this text.
+pub fn anchor(heading: &str) -> String {
+    let title = heading.trim().to_lowercase();
+    let characters = title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | ' '));
+    characters.map(|c| if c == ' ' { '-' } else { c }).collect()
 }

@@ -1,5 +1,6 @@
 //! Runs the SQL and shell examples in README.md and below docs/, with a new database for each page. Also checks the
-//! relative links of every Markdown file, and the source files that documents for developers name.
+//! relative links of every Markdown file, the source files that documents for developers name, and the pages that
+//! source files name.
 //!
 //! - Fenced blocks tagged `sql` run in one psql session per page, as superuser. Each block tagged `sh` runs in its own
 //!   shell, with the QUEEN_URL of a sidecar for the same database. `sql no-run` and `sh no-run` skip a block.
@@ -10,6 +11,7 @@
 mod examples;
 mod links;
 mod markdown;
+mod mentions;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::shared_cluster;
@@ -43,6 +45,10 @@ fn main() {
             }
         }));
     }
+    trials.push(Trial::test("references of source files", move || match mentions::broken(&root).as_slice() {
+        [] => Ok(()),
+        wrong => Err(format!("these pages or headings do not exist:\n{}", wrong.join("\n")).into()),
+    }));
     libtest_mimic::run(&arguments, trials).exit()
 }
 
