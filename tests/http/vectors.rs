@@ -1,4 +1,4 @@
-//! The behaviour vectors of Queen MQ for messages, by number. `vectors_operate` has those for operators.
+//! What clients of Queen MQ expect of messages over HTTP. `vectors_operate` has the rules for operators.
 
 use crate::{payloads_of, shared_sidecar, unique_queue};
 use queen_tests::sidecar::{Sidecar, Value, json};
@@ -17,7 +17,7 @@ async fn push_and_pop_three(http: &Sidecar, params: &str) -> (String, Vec<Value>
 }
 
 #[tokio::test]
-async fn a1_second_push_of_a_transaction_id_is_a_duplicate() {
+async fn second_push_of_a_transaction_id_is_a_duplicate() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let body = json!({"items": [{"queue": q, "payload": 1, "transactionId": "a"}]});
     let first = http.post("/api/v1/push", &body).await.expect(201);
@@ -27,7 +27,7 @@ async fn a1_second_push_of_a_transaction_id_is_a_duplicate() {
 }
 
 #[tokio::test]
-async fn a2_a_transaction_id_twice_in_one_push_is_stored_once() {
+async fn a_transaction_id_twice_in_one_push_is_stored_once() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let item = json!({"queue": q, "payload": 1, "transactionId": "a"});
     let pushed = http.post("/api/v1/push", &json!({"items": [item, item]})).await.expect(201);
@@ -37,7 +37,7 @@ async fn a2_a_transaction_id_twice_in_one_push_is_stored_once() {
 }
 
 #[tokio::test]
-async fn a3_transaction_ids_are_unique_in_each_partition() {
+async fn transaction_ids_are_unique_in_each_partition() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let item = |p: &str| json!({"queue": q, "partition": p, "payload": 1, "transactionId": "a"});
     let pushed = http.post("/api/v1/push", &json!({"items": [item("p1"), item("p2")]})).await.expect(201);
@@ -45,18 +45,18 @@ async fn a3_transaction_ids_are_unique_in_each_partition() {
 }
 
 #[tokio::test]
-async fn a4_item_without_payload_is_rejected() {
+async fn item_without_payload_is_rejected() {
     let error = shared_sidecar().post("/api/v1/push", &json!({"items": [{"queue": unique_queue()}]})).await.expect(400);
     assert!(error["error"].as_str().unwrap().starts_with("bad body: "), "{error}");
 }
 
 #[tokio::test]
-async fn a5_push_without_items_succeeds() {
+async fn push_without_items_succeeds() {
     assert_eq!(shared_sidecar().post("/api/v1/push", &json!({"items": []})).await.expect(201), json!([]));
 }
 
 #[tokio::test]
-async fn a6_leased_messages_are_not_popped_again() {
+async fn leased_messages_are_not_popped_again() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let popped = http.get(&format!("/api/v1/pop/queue/{q}")).await.expect(200);
@@ -66,7 +66,7 @@ async fn a6_leased_messages_are_not_popped_again() {
 }
 
 #[tokio::test]
-async fn a7_new_group_starts_at_the_end() {
+async fn new_group_starts_at_the_end() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     assert_eq!(http.get(&format!("/api/v1/pop/queue/{q}?consumerGroup=g")).await.status, 204);
@@ -75,14 +75,14 @@ async fn a7_new_group_starts_at_the_end() {
 }
 
 #[tokio::test]
-async fn a8_new_group_can_start_at_the_first_message() {
+async fn new_group_can_start_at_the_first_message() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     assert_eq!(http.pop(&q, "consumerGroup=g&subscriptionMode=all").await.len(), 1);
 }
 
 #[tokio::test]
-async fn a9_group_can_subscribe_before_its_queue_exists() {
+async fn group_can_subscribe_before_its_queue_exists() {
     let (http, q) = (shared_sidecar(), unique_queue());
     assert_eq!(http.get(&format!("/api/v1/pop/queue/{q}?consumerGroup=g")).await.status, 204);
     http.push(&q, &[json!(1)]).await;
@@ -90,7 +90,7 @@ async fn a9_group_can_subscribe_before_its_queue_exists() {
 }
 
 #[tokio::test]
-async fn a10_pop_of_a_partition_creates_no_queue() {
+async fn pop_of_a_partition_creates_no_queue() {
     let (http, q) = (shared_sidecar(), unique_queue());
     assert_eq!(http.get(&format!("/api/v1/pop/queue/{q}/partition/p")).await.status, 204);
     let found = http.sql().await.query("SELECT FROM queen.queues WHERE queue = $1", &[&q]).await.unwrap();
@@ -98,7 +98,7 @@ async fn a10_pop_of_a_partition_creates_no_queue() {
 }
 
 #[tokio::test]
-async fn a11_completing_the_last_message_completes_the_batch() {
+async fn completing_the_last_message_completes_the_batch() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     let acked = http.ack(&popped[2], "completed").await;
@@ -107,7 +107,7 @@ async fn a11_completing_the_last_message_completes_the_batch() {
 }
 
 #[tokio::test]
-async fn a12_messages_not_completed_before_the_lease_expires_are_delivered_again() {
+async fn messages_not_completed_before_the_lease_expires_are_delivered_again() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "leaseSeconds=3").await;
     let acked = http.ack(&popped[0], "completed").await;
@@ -118,7 +118,7 @@ async fn a12_messages_not_completed_before_the_lease_expires_are_delivered_again
 }
 
 #[tokio::test]
-async fn a13_failure_of_the_first_message_completes_none_of_its_batch() {
+async fn failure_of_the_first_message_completes_none_of_its_batch() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     let acked = http.ack_all(&[(&popped[0], "failed"), (&popped[1], "completed"), (&popped[2], "completed")]).await;
@@ -129,7 +129,7 @@ async fn a13_failure_of_the_first_message_completes_none_of_its_batch() {
 }
 
 #[tokio::test]
-async fn a14_failure_completes_only_the_messages_before_it() {
+async fn failure_completes_only_the_messages_before_it() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     http.ack_all(&[(&popped[0], "completed"), (&popped[1], "failed"), (&popped[2], "completed")]).await;
@@ -137,7 +137,7 @@ async fn a14_failure_completes_only_the_messages_before_it() {
 }
 
 #[tokio::test]
-async fn a15_fourth_failure_files_a_dead_letter() {
+async fn fourth_failure_files_a_dead_letter() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1), json!(2)]).await;
     for _ in 0..3 {
@@ -163,7 +163,7 @@ async fn a15_fourth_failure_files_a_dead_letter() {
 }
 
 #[tokio::test]
-async fn a16_status_retry_does_not_count_as_a_failure() {
+async fn status_retry_does_not_count_as_a_failure() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     for _ in 0..10 {
@@ -176,7 +176,7 @@ async fn a16_status_retry_does_not_count_as_a_failure() {
 }
 
 #[tokio::test]
-async fn a17_status_dlq_files_a_dead_letter_at_once() {
+async fn status_dlq_files_a_dead_letter_at_once() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let popped = http.pop(&q, "").await;
@@ -186,7 +186,7 @@ async fn a17_status_dlq_files_a_dead_letter_at_once() {
 }
 
 #[tokio::test]
-async fn a18_message_without_retries_is_dropped_if_dead_letters_are_off() {
+async fn message_without_retries_is_dropped_if_dead_letters_are_off() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.configure(&q, &json!({"deadLetterQueue": false, "dlqAfterMaxRetries": false, "retryLimit": 0})).await;
     http.push(&q, &[json!(1)]).await;
@@ -198,7 +198,7 @@ async fn a18_message_without_retries_is_dropped_if_dead_letters_are_off() {
 }
 
 #[tokio::test]
-async fn a19_expired_leases_do_not_count_as_failures() {
+async fn expired_leases_do_not_count_as_failures() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     for attempt in 1..=10 {
@@ -214,7 +214,7 @@ async fn a19_expired_leases_do_not_count_as_failures() {
 }
 
 #[tokio::test]
-async fn a20_ack_with_a_wrong_lease_is_rejected() {
+async fn ack_with_a_wrong_lease_is_rejected() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     for wrong in [UNKNOWN_LEASE, "no uuid"] {
@@ -229,7 +229,7 @@ async fn a20_ack_with_a_wrong_lease_is_rejected() {
 }
 
 #[tokio::test]
-async fn a21_repeated_ack_is_rejected_with_its_lease_and_a_noop_without() {
+async fn repeated_ack_is_rejected_with_its_lease_and_a_noop_without() {
     let http = shared_sidecar();
     let (_, popped) = push_and_pop_three(http, "").await;
     http.ack(&popped[2], "completed").await;
@@ -242,7 +242,7 @@ async fn a21_repeated_ack_is_rejected_with_its_lease_and_a_noop_without() {
 }
 
 #[tokio::test]
-async fn a22_ack_of_an_unknown_transaction_id_keeps_the_lease() {
+async fn ack_of_an_unknown_transaction_id_keeps_the_lease() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     let mut message = popped[0].clone();
@@ -255,7 +255,7 @@ async fn a22_ack_of_an_unknown_transaction_id_keeps_the_lease() {
 }
 
 #[tokio::test]
-async fn a23_status_is_case_sensitive() {
+async fn status_is_case_sensitive() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     http.ack(&popped[2], "Completed").await;
@@ -265,7 +265,7 @@ async fn a23_status_is_case_sensitive() {
 }
 
 #[tokio::test]
-async fn a24_auto_ack_completes_messages_on_delivery() {
+async fn auto_ack_completes_messages_on_delivery() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1), json!(2)]).await;
     let popped = http.get(&format!("/api/v1/pop/queue/{q}?autoAck=true&batch=1")).await.expect(200);
@@ -275,7 +275,7 @@ async fn a24_auto_ack_completes_messages_on_delivery() {
 }
 
 #[tokio::test]
-async fn a25_unknown_lease_is_not_extended() {
+async fn unknown_lease_is_not_extended() {
     for lease in [UNKNOWN_LEASE, "no-uuid"] {
         let response = shared_sidecar().post(&format!("/api/v1/lease/{lease}/extend"), &json!({})).await.expect(200);
         assert_eq!((&response["success"], &response["renewed"]), (&json!(false), &json!(0)));
@@ -287,7 +287,7 @@ async fn a25_unknown_lease_is_not_extended() {
 }
 
 #[tokio::test]
-async fn a26_duplicate_push_rolls_the_transaction_back() {
+async fn duplicate_push_rolls_the_transaction_back() {
     let http = shared_sidecar();
     let (q, popped) = push_and_pop_three(http, "").await;
     let other = unique_queue();
@@ -305,7 +305,7 @@ async fn a26_duplicate_push_rolls_the_transaction_back() {
 }
 
 #[tokio::test]
-async fn a27_transaction_id_can_repeat_inside_a_transaction() {
+async fn transaction_id_can_repeat_inside_a_transaction() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let push = json!({"type": "push", "items": [{"queue": q, "payload": 1, "transactionId": "t"}]});
     let response = http.post("/api/v1/transaction", &json!({"operations": [push, push]})).await.expect(200);
@@ -315,14 +315,14 @@ async fn a27_transaction_id_can_repeat_inside_a_transaction() {
 }
 
 #[tokio::test]
-async fn a28_transaction_without_operations_is_rejected() {
+async fn transaction_without_operations_is_rejected() {
     let response = shared_sidecar().post("/api/v1/transaction", &json!({})).await.expect(400);
     assert_eq!((&response["success"], &response["reason"]), (&json!(false), &json!("bad_request")));
     assert_eq!(response["results"], json!([]));
 }
 
 #[tokio::test]
-async fn a29_merge_keeps_the_options_set_by_a_push_and_replace_resets_them() {
+async fn merge_keeps_the_options_set_by_a_push_and_replace_resets_them() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let merged = http.post("/api/v1/configure", &json!({"queue": q})).await.expect(200);
@@ -332,7 +332,7 @@ async fn a29_merge_keeps_the_options_set_by_a_push_and_replace_resets_them() {
 }
 
 #[tokio::test]
-async fn a30_successive_configure_requests_are_merged() {
+async fn successive_configure_requests_are_merged() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.configure(&q, &json!({"leaseTime": 10})).await;
     let options = http.configure(&q, &json!({"retryLimit": 5})).await;
@@ -340,7 +340,7 @@ async fn a30_successive_configure_requests_are_merged() {
 }
 
 #[tokio::test]
-async fn a31_configure_with_an_unknown_mode_creates_no_queue() {
+async fn configure_with_an_unknown_mode_creates_no_queue() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let response = http
         .post("/api/v1/configure", &json!({"queue": q, "mode": "x", "options": {"leaseTime": 7}}))
@@ -355,7 +355,7 @@ async fn a31_configure_with_an_unknown_mode_creates_no_queue() {
 }
 
 #[tokio::test]
-async fn a41_each_group_gets_every_message() {
+async fn each_group_gets_every_message() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let one = http.pop(&q, "consumerGroup=g1&subscriptionMode=all").await;
@@ -367,7 +367,7 @@ async fn a41_each_group_gets_every_message() {
 }
 
 #[tokio::test]
-async fn a42_partitions_of_one_lease_are_acknowledged_separately() {
+async fn partitions_of_one_lease_are_acknowledged_separately() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let items: Vec<_> = ["a", "b", "c"].iter().map(|p| json!({"queue": q, "partition": p, "payload": p})).collect();
     http.post("/api/v1/push", &json!({"items": items})).await.expect(201);
@@ -386,7 +386,7 @@ async fn a42_partitions_of_one_lease_are_acknowledged_separately() {
 }
 
 #[tokio::test]
-async fn a43_waiting_pop_ends_at_a_push_or_at_its_timeout() {
+async fn waiting_pop_ends_at_a_push_or_at_its_timeout() {
     let (http, q) = (shared_sidecar(), unique_queue());
     let began = Instant::now();
     let empty = http.get(&format!("/api/v1/pop/queue/{q}?wait=true&timeout=500")).await;
@@ -403,19 +403,19 @@ async fn a43_waiting_pop_ends_at_a_push_or_at_its_timeout() {
 }
 
 #[tokio::test]
-async fn a44_pop_without_a_queue_needs_a_namespace_or_task() {
+async fn pop_without_a_queue_needs_a_namespace_or_task() {
     let response = shared_sidecar().get("/api/v1/pop").await.expect(400);
     assert_eq!(response, json!({"success": false, "error": "namespace or task is required", "messages": []}));
 }
 
 #[tokio::test]
-async fn a45_unknown_route_returns_404() {
+async fn unknown_route_returns_404() {
     let response = shared_sidecar().get("/api/v1/nope").await.expect(404);
     assert_eq!(response, json!({"error": "Not Found", "code": "no_such_route"}));
 }
 
 #[tokio::test]
-async fn a46_delayed_message_is_not_delivered_before_its_time() {
+async fn delayed_message_is_not_delivered_before_its_time() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.configure(&q, &json!({"delayedProcessing": 2})).await;
     http.push(&q, &[json!(1)]).await;
@@ -425,7 +425,7 @@ async fn a46_delayed_message_is_not_delivered_before_its_time() {
 }
 
 #[tokio::test]
-async fn a47_conflation_needs_a_consumer_group() {
+async fn conflation_needs_a_consumer_group() {
     let response =
         shared_sidecar().get(&format!("/api/v1/pop/queue/{}?conflation=true", unique_queue())).await.expect(400);
     assert!(response["error"].as_str().unwrap().starts_with("conflation requires consumerGroup"), "{response}");

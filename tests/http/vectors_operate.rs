@@ -1,4 +1,4 @@
-//! The behaviour vectors of Queen MQ for operators, by number: queues, dead letters and consumer groups.
+//! What clients of Queen MQ expect of queues, dead letters and consumer groups over HTTP.
 
 use crate::{payloads_of, shared_sidecar, sidecar, unique_queue};
 use queen_tests::sidecar::{Sidecar, Value, json};
@@ -29,14 +29,14 @@ fn message_path(row: &Value) -> String {
 }
 
 #[tokio::test]
-async fn a32_deleting_an_unknown_queue_succeeds() {
+async fn deleting_an_unknown_queue_succeeds() {
     let q = unique_queue();
     let response = shared_sidecar().delete(&format!("/api/v1/resources/queues/{q}")).await.expect(200);
     assert_eq!((&response["deleted"], &response["existed"]), (&json!(false), &json!(false)));
 }
 
 #[tokio::test]
-async fn a33_replay_moves_the_dead_letter_to_the_end_of_the_queue() {
+async fn replay_moves_the_dead_letter_to_the_end_of_the_queue() {
     let http = shared_sidecar();
     let (q, rows_before) = file_dead_letters(http, &["g"]).await;
     let (row, id) = (&rows_before[0], rows_before[0]["id"].as_str().unwrap());
@@ -54,7 +54,7 @@ async fn a33_replay_moves_the_dead_letter_to_the_end_of_the_queue() {
 }
 
 #[tokio::test]
-async fn a34_replay_of_a_message_moves_its_newest_dead_letter_and_delete_removes_all() {
+async fn replay_of_a_message_moves_its_newest_dead_letter_and_delete_removes_all() {
     let http = shared_sidecar();
     let (q, before) = file_dead_letters(http, &["g1", "g2"]).await;
     assert_eq!((&before[0]["consumerGroup"], &before[1]["consumerGroup"]), (&json!("g2"), &json!("g1")));
@@ -69,7 +69,7 @@ async fn a34_replay_of_a_message_moves_its_newest_dead_letter_and_delete_removes
 }
 
 #[tokio::test]
-async fn a35_blank_destination_is_rejected() {
+async fn blank_destination_is_rejected() {
     let http = shared_sidecar();
     let (q, rows_before) = file_dead_letters(http, &["g"]).await;
     let path = format!("/api/v1/dlq/{}/replay", rows_before[0]["id"].as_str().unwrap());
@@ -79,13 +79,13 @@ async fn a35_blank_destination_is_rejected() {
 }
 
 #[tokio::test]
-async fn a36_replay_of_a_malformed_id_returns_gone() {
+async fn replay_of_a_malformed_id_returns_gone() {
     let response = shared_sidecar().post("/api/v1/dlq/not-a-uuid/replay", &json!({})).await.expect(404);
     assert_eq!((&response["success"], &response["result"]), (&json!(false), &json!("gone")));
 }
 
 #[tokio::test]
-async fn a37_nothing_is_replayed_during_push_maintenance() {
+async fn nothing_is_replayed_during_push_maintenance() {
     let http = sidecar().await;
     let (q, before) = file_dead_letters(&http, &["g"]).await;
     http.post("/api/v1/system/maintenance", &json!({"enabled": true})).await.expect(200);
@@ -100,13 +100,13 @@ async fn a37_nothing_is_replayed_during_push_maintenance() {
 }
 
 #[tokio::test]
-async fn a38_purge_needs_a_queue() {
+async fn purge_needs_a_queue() {
     let response = shared_sidecar().delete("/api/v1/dlq").await.expect(400);
     assert_eq!((&response["success"], &response["error"]), (&json!(false), &json!("queue is required")));
 }
 
 #[tokio::test]
-async fn a39_seek_ends_the_lease_so_late_acks_are_rejected() {
+async fn seek_ends_the_lease_so_late_acks_are_rejected() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let popped = http.pop(&q, "consumerGroup=g&subscriptionMode=all").await;
@@ -119,7 +119,7 @@ async fn a39_seek_ends_the_lease_so_late_acks_are_rejected() {
 }
 
 #[tokio::test]
-async fn a40_seek_needs_a_destination() {
+async fn seek_needs_a_destination() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;
     let response = http.post(&format!("/api/v1/consumer-groups/g/queues/{q}/seek"), &json!({})).await.expect(400);

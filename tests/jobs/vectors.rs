@@ -10,13 +10,13 @@ mod common;
 #[tokio::test]
 async fn jobs_in_postgresql_follow_the_policy_vectors() {
     for vector in common::vectors() {
-        let name = format!("{}: {}", vector.vector, vector.title);
+        let name = &vector.title;
         let db = Database::new().await;
         let item = format!(r#"[{{"queue": "vectors", "payload": {}}}]"#, vector.body);
         db.session.run(&format!("SELECT queen.push_batch({})", quote(&item))).await;
         let (script, worker) = common::Script::worker(&vector, Duration::from_millis(10));
         let worker = Running::start(worker, db.pool.clone());
-        wait_for(&name, async || {
+        wait_for(name, async || {
             let unsettled = "SELECT sum(pending + processing) FROM queen.queues WHERE queue = 'vectors'";
             db.session.number(unsettled).await == 0
         })

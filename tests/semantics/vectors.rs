@@ -1,5 +1,5 @@
-//! Behaviour that clients of the Queen MQ API expect, tested in SQL. `tests/http/vectors.rs` tests the same numbered
-//! list over HTTP.
+//! Behaviour that clients of the Queen MQ API expect, tested in SQL. `tests/http/vectors.rs` tests the same rules
+//! over HTTP.
 
 use crate::support::{ALREADY_COMMITTED, Db, INVALID_LEASE, UNRESOLVABLE, ack_items, messages};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ async fn lease_three(db: &Db) -> crate::support::Batch {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a1_the_same_id_in_two_pushes_is_a_duplicate() {
+async fn the_same_id_in_two_pushes_is_a_duplicate() {
     let db = Db::new().await;
     let item = json!([{"queue": "q", "payload": 1, "transactionId": "a"}]);
     let first = push_json(&db, item.clone()).await;
@@ -26,7 +26,7 @@ async fn vector_a1_the_same_id_in_two_pushes_is_a_duplicate() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a2_the_same_id_twice_in_one_push_is_a_duplicate() {
+async fn the_same_id_twice_in_one_push_is_a_duplicate() {
     let db = Db::new().await;
     let item = json!({"queue": "q", "payload": 1, "transactionId": "a"});
     let response = push_json(&db, json!([item, item])).await;
@@ -35,7 +35,7 @@ async fn vector_a2_the_same_id_twice_in_one_push_is_a_duplicate() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a3_the_same_id_in_two_partitions_is_no_duplicate() {
+async fn the_same_id_in_two_partitions_is_no_duplicate() {
     let db = Db::new().await;
     let response = push_json(
         &db,
@@ -47,18 +47,18 @@ async fn vector_a3_the_same_id_in_two_partitions_is_no_duplicate() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a4_an_item_without_payload_is_refused() {
+async fn an_item_without_payload_is_refused() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate(r#"SELECT queen.push_batch_json('[{"queue":"q","data":1}]')"#).await, "QN002");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a5_a_push_without_items_is_accepted() {
+async fn a_push_without_items_is_accepted() {
     assert_eq!(push_json(&Db::new().await, json!([])).await, json!([]));
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a6_a_pop_without_a_group_uses_queue_mode() {
+async fn a_pop_without_a_group_uses_queue_mode() {
     let db = Db::new().await;
     db.push("q", "a").await;
     let batch = db.pop("'q', batch => 200").await;
@@ -67,7 +67,7 @@ async fn vector_a6_a_pop_without_a_group_uses_queue_mode() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a7_a_new_group_gets_only_later_messages_by_default() {
+async fn a_new_group_gets_only_later_messages_by_default() {
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "");
@@ -76,14 +76,14 @@ async fn vector_a7_a_new_group_gets_only_later_messages_by_default() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a8_a_new_group_with_mode_all_gets_stored_messages() {
+async fn a_new_group_with_mode_all_gets_stored_messages() {
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.pop("'q', 'g', subscription_mode => 'all'").await.ids, "a");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a9_a_pop_of_an_unknown_queue_subscribes_the_group() {
+async fn a_pop_of_an_unknown_queue_subscribes_the_group() {
     let db = Db::new().await;
     assert_eq!(db.pop("'q', 'g'").await.ids, "");
     db.push("q", "a").await;
@@ -91,14 +91,14 @@ async fn vector_a9_a_pop_of_an_unknown_queue_subscribes_the_group() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a10_a_pop_of_a_named_partition_does_not_create_the_queue() {
+async fn a_pop_of_a_named_partition_does_not_create_the_queue() {
     let db = Db::new().await;
     assert_eq!(db.pop("'q', partition => 'Default'").await.ids, "");
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a11_and_a21_completing_the_last_message_completes_all() {
+async fn completing_the_last_message_completes_all() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     assert_eq!(db.ack(&batch, "m3", "completed").await, "ok released");
@@ -109,7 +109,7 @@ async fn vector_a11_and_a21_completing_the_last_message_completes_all() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a12_unacknowledged_messages_are_redelivered_after_the_lease() {
+async fn unacknowledged_messages_are_redelivered_after_the_lease() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     assert_eq!(db.ack(&batch, "m1", "completed").await, "ok");
@@ -118,7 +118,7 @@ async fn vector_a12_unacknowledged_messages_are_redelivered_after_the_lease() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a13_a_failed_first_message_redelivers_all() {
+async fn a_failed_first_message_redelivers_all() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     let batch = lease_three(&db).await;
@@ -129,7 +129,7 @@ async fn vector_a13_a_failed_first_message_redelivers_all() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a14_a_failed_second_message_redelivers_all_but_the_first() {
+async fn a_failed_second_message_redelivers_all_but_the_first() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     let batch = lease_three(&db).await;
@@ -138,7 +138,7 @@ async fn vector_a14_a_failed_second_message_redelivers_all_but_the_first() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a15_the_fourth_failure_is_final() {
+async fn the_fourth_failure_is_final() {
     let db = Db::new().await;
     db.retry_at_once("q").await;
     lease_three(&db).await;
@@ -154,7 +154,7 @@ async fn vector_a15_the_fourth_failure_is_final() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a16_the_status_retry_can_be_repeated() {
+async fn the_status_retry_can_be_repeated() {
     let db = Db::new().await;
     db.push("q", "m1").await;
     for _ in 0..10 {
@@ -166,7 +166,7 @@ async fn vector_a16_the_status_retry_can_be_repeated() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a17_the_status_dlq_files_a_message_at_once() {
+async fn the_status_dlq_files_a_message_at_once() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     assert_eq!(db.ack(&batch, "m1", "dlq").await, "ok released dlq");
@@ -174,7 +174,7 @@ async fn vector_a17_the_status_dlq_files_a_message_at_once() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a18_without_dead_letters_a_failed_message_is_dropped() {
+async fn without_dead_letters_a_failed_message_is_dropped() {
     let db = Db::new().await;
     db.configure("q", r#"{"deadLetterQueue": false, "dlqAfterMaxRetries": false, "retryLimit": 0}"#).await;
     let batch = lease_three(&db).await;
@@ -184,7 +184,7 @@ async fn vector_a18_without_dead_letters_a_failed_message_is_dropped() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a19_expired_leases_use_up_no_retries() {
+async fn expired_leases_use_up_no_retries() {
     let db = Db::new().await;
     db.push("q", "m1").await;
     for attempt in 1..=10 {
@@ -196,7 +196,7 @@ async fn vector_a19_expired_leases_use_up_no_retries() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a20_a_wrong_lease_id_is_refused() {
+async fn a_wrong_lease_id_is_refused() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     let wrong = "0190aaaa-0000-7000-8000-00000000000f";
@@ -204,7 +204,7 @@ async fn vector_a20_a_wrong_lease_id_is_refused() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a22_an_unknown_transaction_id_is_refused_and_the_lease_kept() {
+async fn an_unknown_transaction_id_is_refused_and_the_lease_kept() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     assert_eq!(db.ack(&batch, "unknown", "completed").await, UNRESOLVABLE);
@@ -212,7 +212,7 @@ async fn vector_a22_an_unknown_transaction_id_is_refused_and_the_lease_kept() {
 }
 
 #[queen_tests::on_ordered_engine]
-async fn vector_a23_a_status_in_capitals_is_a_failure() {
+async fn a_status_in_capitals_is_a_failure() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     let items = ack_items(&batch, &[("m3", "Completed")]);
@@ -222,7 +222,7 @@ async fn vector_a23_a_status_in_capitals_is_a_failure() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a24_auto_ack_returns_no_lease() {
+async fn auto_ack_returns_no_lease() {
     let db = Db::new().await;
     db.push("q", "m1 m2").await;
     let message = messages(&db.rows("SELECT queen.pop_json('q', auto_ack => true)").await);

@@ -9,13 +9,13 @@ async fn lease_three(db: &Db) -> Batch {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a25_renewing_an_unknown_lease_returns_null() {
+async fn renewing_an_unknown_lease_returns_null() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.renew_lease('0190aaaa-0000-7000-8000-00000000000f')").await, "~");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a26_a_duplicate_push_undoes_the_transaction() {
+async fn a_duplicate_push_undoes_the_transaction() {
     let db = Db::new().await;
     db.push("out", "x").await;
     let batch = lease_three(&db).await;
@@ -32,7 +32,7 @@ async fn vector_a26_a_duplicate_push_undoes_the_transaction() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a27_a_new_id_may_be_repeated_in_a_transaction() {
+async fn a_new_id_may_be_repeated_in_a_transaction() {
     let db = Db::new().await;
     let response = db
         .rows(
@@ -44,12 +44,12 @@ async fn vector_a27_a_new_id_may_be_repeated_in_a_transaction() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a28_an_empty_transaction_is_refused() {
+async fn an_empty_transaction_is_refused() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.transaction('{}')").await, "QN008");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a29_merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_does_not() {
+async fn merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_does_not() {
     let db = Db::new().await;
     db.push("q", "a").await;
     assert_eq!(db.rows("SELECT queen.configure('q') ->> 'leaseTime'").await, "60");
@@ -57,7 +57,7 @@ async fn vector_a29_merge_keeps_the_lease_time_of_a_pushed_queue_and_replace_doe
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a30_a_second_configure_keeps_the_options_of_the_first() {
+async fn a_second_configure_keeps_the_options_of_the_first() {
     let db = Db::new().await;
     db.configure("q", r#"{"leaseTime": 10}"#).await;
     let options = db
@@ -67,19 +67,19 @@ async fn vector_a30_a_second_configure_keeps_the_options_of_the_first() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a31_configure_with_an_unknown_mode_changes_nothing() {
+async fn configure_with_an_unknown_mode_changes_nothing() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.configure('q', '{}', 'x')").await, "22023");
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "0");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a32_dropping_an_unknown_queue_returns_false() {
+async fn dropping_an_unknown_queue_returns_false() {
     assert_eq!(Db::new().await.rows("SELECT queen.drop_queue('q')").await, "f");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a33_a_dead_letter_can_be_moved_once() {
+async fn a_dead_letter_can_be_moved_once() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     db.ack(&batch, "m1", "dlq").await;
@@ -91,7 +91,7 @@ async fn vector_a33_a_dead_letter_can_be_moved_once() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a34_dead_letters_are_moved_singly_and_deleted_for_all_groups() {
+async fn dead_letters_are_moved_singly_and_deleted_for_all_groups() {
     let db = Db::new().await;
     db.push("q", "m1").await;
     for group in ["g1", "g2", "g3"] {
@@ -104,18 +104,18 @@ async fn vector_a34_dead_letters_are_moved_singly_and_deleted_for_all_groups() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a35_a_dead_letter_cannot_be_moved_to_a_blank_name() {
+async fn a_dead_letter_cannot_be_moved_to_a_blank_name() {
     let db = Db::new().await;
     assert_eq!(db.sqlstate("SELECT queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f', '  ')").await, "QN001");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a38_a_purge_needs_a_queue() {
+async fn a_purge_needs_a_queue() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.dlq_purge(NULL)").await, "22023");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a39_a_seek_to_the_end_ends_the_lease() {
+async fn a_seek_to_the_end_ends_the_lease() {
     let db = Db::new().await;
     let batch = lease_three(&db).await;
     assert_eq!(db.rows("SELECT queen.seek('q', '__QUEUE_MODE__', to_end => true)").await, "1");
@@ -126,14 +126,14 @@ async fn vector_a39_a_seek_to_the_end_ends_the_lease() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a40_a_seek_needs_a_target() {
+async fn a_seek_needs_a_target() {
     let db = Db::new().await;
     db.push("q", "m1").await;
     assert_eq!(db.sqlstate("SELECT queen.seek('q', 'g')").await, "QN015");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a41_each_group_gets_every_message() {
+async fn each_group_gets_every_message() {
     let db = Db::new().await;
     db.push("q", "m1 m2").await;
     for group in ["g1", "g2"] {
@@ -142,7 +142,7 @@ async fn vector_a41_each_group_gets_every_message() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a42_a_pop_leases_several_partitions_together() {
+async fn a_pop_leases_several_partitions_together() {
     let db = Db::new().await;
     for partition in ["p1", "p2", "p3"] {
         db.push_to("q", partition, partition).await;
@@ -163,12 +163,12 @@ async fn vector_a42_a_pop_leases_several_partitions_together() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a44_pop_matching_needs_a_filter() {
+async fn pop_matching_needs_a_filter() {
     assert_eq!(Db::new().await.sqlstate("SELECT queen.pop_matching_json()").await, "22023");
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a46_a_delayed_message_is_delivered_after_its_delay() {
+async fn a_delayed_message_is_delivered_after_its_delay() {
     let db = Db::new().await;
     db.configure("q", r#"{"delayedProcessing": 2}"#).await;
     db.push("q", "m1").await;
@@ -178,7 +178,7 @@ async fn vector_a46_a_delayed_message_is_delivered_after_its_delay() {
 }
 
 #[queen_tests::on_both_engines]
-async fn vector_a36_unknown_and_malformed_ids_are_refused() {
+async fn unknown_and_malformed_ids_are_refused() {
     let db = Db::new().await;
     assert_eq!(db.rows("SELECT queen.dlq_move_v1('0190aaaa-0000-7000-8000-00000000000f') ->> 'result'").await, "gone");
     assert_eq!(db.sqlstate("SELECT queen.dlq_move_v1('not-a-uuid')").await, "22P02");

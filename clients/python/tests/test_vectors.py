@@ -23,7 +23,7 @@ SECOND = 0.01
 def load(file: str) -> list[Any]:
     """Return the vectors of a file as parameters."""
     vectors = json.loads((VECTORS / file).read_text())
-    return [pytest.param(vector, id=f"{vector['vector']}: {vector['title']}") for vector in vectors]
+    return [pytest.param(vector, id=vector["title"]) for vector in vectors]
 
 
 @pytest.mark.parametrize("vector", load("envelopes.json"))

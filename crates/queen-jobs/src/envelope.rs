@@ -122,7 +122,7 @@ mod tests {
                     "enqueued_at_ms": job.enqueued_at_ms, "correlation_id": job.correlation_id, "payload": job.payload,
                 })
             });
-            assert_eq!(json!(read), vector["job"], "{} {}", vector["vector"], vector["title"]);
+            assert_eq!(json!(read), vector["job"], "{}", vector["title"]);
         }
     }
 }

@@ -11,12 +11,12 @@ use std::time::Duration;
 #[tokio::test(start_paused = true)]
 async fn jobs_in_memory_follow_the_policy_vectors() {
     for vector in vectors() {
-        let name = format!("{}: {}", vector.vector, vector.title);
+        let name = &vector.title;
         let (script, worker) = Script::worker(&vector, Duration::from_secs(1));
         let h = Harness::start(worker);
         h.backend.publish_raw("vectors", &vector.body).unwrap();
         let is_settled = || h.backend.acked("vectors").len() + h.backend.dead_letters("vectors").len() == 1;
-        h.wait_for(&name, is_settled).await;
+        h.wait_for(name, is_settled).await;
         script.check(&vector);
         let dead_letters = h.backend.dead_letters("vectors");
         assert_eq!(dead_letters.len(), usize::from(vector.dead_letter.is_some()), "{name}");

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 #[derive(Deserialize)]
 pub struct Vector {
-    pub vector: String,
     pub title: String,
     pub body: String,
     pub outcomes: VecDeque<serde_json::Value>,
@@ -115,7 +114,7 @@ impl Script {
     /// Compares the recorded attempts with the vector.
     pub fn check(&self, vector: &Vector) {
         let progress = self.0.lock().unwrap();
-        let name = format!("{}: {}", vector.vector, vector.title);
+        let name = &vector.title;
         assert!(progress.outcomes.is_empty(), "{name}: outcomes are left");
         let attempts: Vec<u32> = progress.runs.iter().map(|run| run.0).collect();
         assert_eq!(attempts, vector.attempts, "{name}: attempts");
