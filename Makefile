@@ -94,7 +94,7 @@ target/python/bin/pytest: clients/python/pyproject.toml
 	python3 -m venv --clear target/python
 	target/python/bin/pip install -q --disable-pip-version-check --editable 'clients/python[test]'
 
-pictures: install console-packages ## take the README's pictures of the web console
+pictures: install console-packages ## take the manual's pictures of the web console
 	@scripts/prerequisites.sh chromium
 	$(CARGO) build --release -p queen-sidecar
 	demo/pictures.sh

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Takes the README's pictures of the web console from a temporary cluster with the demo's shop. `make pictures` runs this.
+# Takes the manual's pictures of the web console from a temporary cluster with the demo's shop. `make pictures` runs this.
 set -euo pipefail
 source "$(dirname "$0")/../scripts/cluster.sh"
 source "$(dirname "$0")/../scripts/sidecar.sh"

@@ -1,5 +1,5 @@
-//! Runs the consumers from README.md, docs/guides/consume.md and docs/guides/consume.md. They book each payment exactly once,
-//! even if they are killed. A payment that they cannot book becomes a dead letter and does not delay the next one.
+//! Runs the consumers from docs/tutorial.md and docs/guides/consume.md. They book each payment exactly once, even if they
+//! are killed. A payment that they cannot book becomes a dead letter and does not delay the next one.
 
 use queen_tests::session::{Session, WAIT_TIMEOUT};
 use queen_tests::shared_cluster;
@@ -11,12 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-// docs/guides/consume.md contains this file.
+// docs/guides/consume.md links to this file.
 include!("book_one.rs");
 
-const README: &str = include_str!("../../README.md");
+const TUTORIAL: &str = include_str!("../../docs/tutorial.md");
 const CONSUMERS: &str = include_str!("../../docs/guides/consume.md");
-const EXACTLY_ONCE: &str = include_str!("../../docs/guides/consume.md");
 
 /// Returns the document's first code block in this language that contains `word`.
 fn code_block(document: &'static str, language: &str, word: &str) -> &'static str {
@@ -31,7 +30,7 @@ fn code_block(document: &'static str, language: &str, word: &str) -> &'static st
 async fn create_bank() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
-    let sql = code_block(EXACTLY_ONCE, "sql", "CREATE FUNCTION book_one");
+    let sql = code_block(CONSUMERS, "sql", "CREATE FUNCTION book_one");
     let end = sql.find("SELECT status FROM queen.push").expect("the example's payment");
     session.run(&sql[..end]).await;
     session.run("SELECT queen.configure('payments', '{\"retryBackoff\": \"none\"}')").await;
@@ -96,7 +95,6 @@ async fn replay_all(session: &Session) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_rust_consumer_books_each_payment_once() {
-    assert_eq!(code_block(EXACTLY_ONCE, "rust", "book_one"), include_str!("book_one.rs"));
     let (db, session) = create_bank().await;
     let mut client = shared_cluster().client(&db).await;
     while book_one(&mut client).await.expect("a booking") {}
@@ -288,7 +286,7 @@ fn python(program: &str, db: &str) -> Option<Command> {
 async fn documented_python_consumer_books_each_payment_once() {
     let (db, session) = create_bank().await;
     for _ in 0..2 {
-        let Some(mut program) = python(code_block(EXACTLY_ONCE, "python", "def book_one"), &db) else { return };
+        let Some(mut program) = python(code_block(CONSUMERS, "python", "def book_one"), &db) else { return };
         let output = program.output().expect("python");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(balance(&session).await, 110);
@@ -300,7 +298,7 @@ async fn documented_python_consumer_books_each_payment_once() {
 async fn documented_python_consumer_files_invalid_payments_as_dead_letters() {
     let (db, session) = create_bank().await;
     pay_with_errors(&session).await;
-    let Some(mut program) = python(code_block(EXACTLY_ONCE, "python", "def book_one"), &db) else { return };
+    let Some(mut program) = python(code_block(CONSUMERS, "python", "def book_one"), &db) else { return };
     let output = program.output().expect("python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_errors_are_dead_letters(&session).await;
@@ -320,29 +318,24 @@ async fn payment_that_kills_its_consumer_becomes_a_dead_letter_if_the_pop_commit
         )
         .await;
     pay(&session, 1).await;
-    // Replace the function of the first program by the one that commits the pop first.
-    let program = code_block(EXACTLY_ONCE, "python", "import psycopg");
-    let (imports, rest) = program.split_once("def book_one").expect("a function");
-    let (_, main) = rest.split_once("\n\n\n").expect("the end of the function");
-    let function = code_block(EXACTLY_ONCE, "python", "autocommit: the pop");
-    let program = format!("{imports}{function}\n\n{main}");
+    let program = code_block(CONSUMERS, "python", "autocommit: the pop");
     let (mut killed, begun) = (0, Instant::now());
     while balance(&session).await < 111 {
         assert!(begun.elapsed() < WAIT_TIMEOUT, "the next payment is not booked");
-        let Some(mut program) = python(&program, &db) else { return };
+        let Some(mut program) = python(program, &db) else { return };
         killed += i32::from(!program.output().expect("python").status.success());
     }
     assert_eq!(killed, 3);
     assert_eq!(session.rows("SELECT reason FROM queen.dlq('payments')").await, [[Some("max_deliveries".to_owned())]]);
 }
 
-/// Creates a database with two orders, the SQL function from README.md, and a message for each order. An invalid
+/// Creates a database with two orders, the SQL function from the tutorial, and a message for each order. An invalid
 /// message comes before them.
 async fn create_shop() -> (String, Session) {
     let db = shared_cluster().fresh_database().await;
     let session = Session::open(shared_cluster(), &db).await;
-    session.run(code_block(README, "sql", "CREATE TABLE shop_order")).await;
-    let sql = code_block(README, "sql", "CREATE FUNCTION bill_one");
+    session.run(code_block(TUTORIAL, "sql", "CREATE TABLE shop_order")).await;
+    let sql = code_block(TUTORIAL, "sql", "CREATE FUNCTION bill_one");
     session.run(&sql[..sql.find("SELECT bill_one()").expect("the example's call")]).await;
     session.run("INSERT INTO shop_order VALUES (1, 'ada'), (2, 'ada')").await;
     session.run("SELECT queen.configure('orders', '{\"retryBackoff\": \"none\"}')").await;
@@ -355,7 +348,7 @@ async fn create_shop() -> (String, Session) {
 const BILLED: &str = "SELECT count(*) FROM shop_order WHERE state = 'billed'";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_consumer_of_the_readme_files_an_invalid_order_as_a_dead_letter() {
+async fn sql_consumer_of_the_tutorial_files_an_invalid_order_as_a_dead_letter() {
     let (_, session) = create_shop().await;
     while session.one("SELECT bill_one()").await == "t" {}
     assert_eq!(session.number(BILLED).await, 2);

@@ -1,4 +1,4 @@
-//! The first example in the documents works as it is written.
+//! The first example in the README of `queen-jobs` works as it is written.
 
 use crate::support::url;
 use queen_tests::session::Session;
@@ -16,12 +16,10 @@ fn block<'a>(page: &'a str, heading: &str, language: &str) -> &'a str {
     block.split_once("\n```").unwrap().0
 }
 
-/// Replaces the crate registry, because a test must use the crate of this workspace: `cargo add queen-jobs` adds it by its
-/// path. All other crates come from cargo's local copies, in the versions that this workspace uses.
+/// Replaces the crate registry: crates come from cargo's local copies, in the versions that this workspace uses.
 const CARGO: &str = r#"#!/bin/sh
 export CARGO_NET_OFFLINE=true CARGO_TARGET_DIR="$WORKSPACE/target"
 [ ! -e Cargo.toml ] || [ -e Cargo.lock ] || cp "$WORKSPACE/Cargo.lock" .
-[ "$*" != "add queen-jobs" ] || set -- add --path "$WORKSPACE/crates/queen-jobs"
 # With this workspace's profile, cargo reuses the crates that it has already built.
 exec "$REAL_CARGO" --config 'profile.dev.package."*".debug=false' "$@"
 "#;
@@ -30,11 +28,8 @@ exec "$REAL_CARGO" --config 'profile.dev.package."*".debug=false' "$@"
 async fn the_first_example_works_as_it_is_written() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let readme = fs::read_to_string(workspace.join("crates/queen-jobs/README.md")).unwrap();
-    let page = fs::read_to_string(workspace.join("docs/guides/jobs.md")).unwrap();
     let commands = block(&readme, "## The first five minutes", "sh");
     let program = block(&readme, "## The first five minutes", "rust");
-    assert_eq!(commands, block(&page, "## Workers in Rust", "sh"), "both pages have the same example");
-    assert_eq!(program, block(&page, "## Workers in Rust", "rust"), "both pages have the same example");
 
     let cluster = shared_cluster();
     let database = cluster.empty_database();
@@ -50,6 +45,7 @@ async fn the_first_example_works_as_it_is_written() {
         .args(["-c", &script])
         .current_dir(&folder)
         .env("WORKSPACE", workspace)
+        .env("QUEEN", workspace)
         .env("REAL_CARGO", env!("CARGO"))
         .env("DATABASE_URL", url(cluster, &database))
         .stdout(Stdio::piped())

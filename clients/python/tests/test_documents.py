@@ -30,7 +30,7 @@ def examples(page: str) -> list[str]:
 )
 def test_example_programs_run(page: str, output: list[str]) -> None:
     environment = {**os.environ, "DATABASE_URL": URL, "PYTHONUNBUFFERED": "1"}
-    program = examples(page)[0].replace("postgresql://localhost/shop", URL)
+    program = examples(page)[0]
     arguments = [sys.executable, "-c", program]
     with subprocess.Popen(arguments, env=environment, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
