@@ -51,9 +51,8 @@ shards: prerequisites ## start two shards, a router and a sidecar in the backgro
 down: ## stop them, and keep the data
 	scripts/down.sh
 
-bench: install ## run the benchmarks of the codec, and compare queen with other queues if the harness exists
-	$(CARGO) bench -p queen-benches
-	benches/sidebyside/run.sh
+bench: install ## compare queen with other queues, and rewrite the benchmarks page; see benches/sidebyside/README.md
+	benches/sidebyside/run.sh $(BENCH)
 
 lint: lint-quick lint-rust ## check formatting, scripts, dependencies, the built console, clippy, the install script and layers
 lint-quick: lint-format lint-scripts lint-dependencies lint-console

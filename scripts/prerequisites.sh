@@ -1,7 +1,7 @@
 #!/bin/bash
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL. Prints nothing if everything exists.
-#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool]
+#   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [pgq]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -61,6 +61,16 @@ case " $* " in
         major=${pg_config#/usr/lib/postgresql/}
         [ -e "${pg_config%/bin/pg_config}/lib/plproxy.so" ] || ! command -v apt-get >/dev/null ||
             packages+=("postgresql-${major%%/*}-plproxy")
+        ;;
+    esac
+    ;;
+esac
+case " $* " in
+*" pgq "*)
+    case $pg_config in
+    /usr/lib/postgresql/*/bin/pg_config)
+        major=${pg_config#/usr/lib/postgresql/}
+        [ -e "${pg_config%/bin/pg_config}/lib/pgq_lowlevel.so" ] || packages+=("postgresql-${major%%/*}-pgq3")
         ;;
     esac
     ;;
