@@ -41,7 +41,6 @@ COLUMNS = {
     "wait_p99_ms": ("wait p99, ms", ",.1f"),
     "pg_us_start": ("CPU per job in the first quarter, µs", ",.1f"),
     "pg_us_end": ("in the last quarter, µs", ",.1f"),
-    "pg_cores": ("CPU of PostgreSQL, cores", ".4f"),
 }
 COSTS = ["rate", "pg_us", "worker_us", "wal"]
 
@@ -52,52 +51,52 @@ def work(**command):
 
 # `command` goes to the program of the library. `waiting` is the number of jobs in the database when it starts.
 MEASUREMENTS = {
-    "JB1": dict(
+    "32-at-once": dict(
         title="Waiting jobs that do nothing, 32 at once",
         waiting=100_000,
         command=work(concurrency=32, seconds=4),
         columns=COSTS,
     ),
-    "JB1-1000": dict(
+    "1000-at-once": dict(
         title="Waiting jobs that do nothing, 1,000 at once",
         waiting=100_000,
         command=work(concurrency=1000, seconds=4),
         libraries=["queen-jobs", "riverqueue", "graphile_worker", "apalis-postgres", "pg-boss"],
         columns=COSTS,
     ),
-    "JB2": dict(
+    "one-at-a-time": dict(
         title="Waiting jobs that do nothing, one at a time",
         waiting=20_000,
         command=work(concurrency=1, seconds=2),
         columns=COSTS,
     ),
-    "JB3": dict(
+    "latency": dict(
         title="Time from the commit of a job to its start, 500 jobs per second",
         command={"run": "flow", "rate": 500, "batch": 1, "concurrency": 16, "seconds": 4},
         libraries=WITHOUT_PYTHON,
         columns=["wait_p50_ms", "wait_p99_ms"],
     ),
-    "JB4": dict(
+    "insert-and-enqueue": dict(
         title="A transaction that inserts a row and enqueues a job",
         command={"run": "transactions", "jobs": 1500},
         libraries=["two-inserts", *LIBRARIES],
         columns=COSTS,
     ),
-    "JB7": dict(
+    "failures": dict(
         title="Jobs of which 5 % fail twice, 32 at once",
         waiting=20_000,
         command=work(concurrency=32, seconds=16, failures=True),
         columns=["pg_us", "worker_us", "wal"],
         once=True,
     ),
-    "JB8": dict(
+    "without-limit": dict(
         title="queen-jobs with 40 jobs at once",
         waiting=100_000,
         command=work(concurrency=40, seconds=4),
         libraries=["queen-jobs"],
         columns=COSTS,
     ),
-    "JB8-limit": dict(
+    "with-limit": dict(
         title="The same with the queue option `concurrency` 40",
         waiting=100_000,
         setup="""SELECT queen.configure('noop', '{"concurrency": 40}')""",
@@ -105,26 +104,19 @@ MEASUREMENTS = {
         libraries=["queen-jobs"],
         columns=COSTS,
     ),
-    "JB5": dict(
+    "short-and-long": dict(
         title="Wait for a free worker: 32 workers, busy for 70 % of their time",
         command={"run": "mixed", "seconds": 45},
         libraries=["queen-jobs"],
         columns=["wait_p95_ms", "wait_p99_ms"],
         once=True,
     ),
-    "JB6": dict(
+    "old-snapshot": dict(
         title="2,000 jobs per second while another session holds a snapshot",
         command={"run": "flow", "rate": 2000, "batch": 20, "concurrency": 32, "seconds": 16},
         libraries=WITHOUT_PYTHON,
         columns=["rate", "pg_us_start", "pg_us_end"],
         snapshot=True,
-        once=True,
-    ),
-    "JB9": dict(
-        title="100 workers that wait for jobs of 10 queues",
-        command={"run": "idle", "workers": 100, "queues": 10, "seconds": 20},
-        libraries=["queen-jobs"],
-        columns=["pg_cores"],
         once=True,
     ),
 }
@@ -229,8 +221,6 @@ def measure(library, measurement, postmaster):
         for name, begin, end in (("start", 1, 1 + quarter), ("end", last - quarter, last)):
             done = lines[end]["jobs"] - lines[begin]["jobs"]
             figures[f"pg_us_{name}"] = (postgres[end] - postgres[begin]) / max(done, 1) * 1e6
-    if command["run"] == "idle":
-        figures["pg_cores"] = (postgres[1] - postgres[0]) / command["seconds"]
     return figures
 
 
@@ -263,7 +253,7 @@ def main():
     parser.add_argument("--measurements", default=",".join(MEASUREMENTS), help="run these measurements, comma-separated (default: all)")
     parser.add_argument("--libraries", default=",".join(LIBRARIES), help="compare these libraries, comma-separated (default: all)")
     parser.add_argument("--rounds", type=int, default=3, help="repeat the measurements, and print medians (default: %(default)s)")
-    parser.add_argument("--seconds", type=int, help="change the duration of each measurement, for example of JB5 and JB6")
+    parser.add_argument("--seconds", type=int, help="change the duration of each measurement, for example of short-and-long and old-snapshot")
     parser.add_argument("--out", type=Path, default=TARGET / "jobs.jsonl", help="append the results to this file (default: %(default)s)")
     options = parser.parse_args()
     libraries = [*options.libraries.split(","), "two-inserts"]

@@ -65,8 +65,6 @@ enum Command {
     Flow { rate: usize, batch: usize, concurrency: usize, seconds: usize },
     /// Enqueues jobs one after the other, each in a transaction that also inserts a row.
     Transactions { jobs: usize },
-    /// Starts workers of queen-jobs that have no jobs.
-    Idle { workers: usize, queues: usize, seconds: u64 },
 }
 
 #[tokio::main]
@@ -76,15 +74,6 @@ async fn main() -> Result {
     let command = serde_json::from_str(command)?;
     let url = std::env::var("DATABASE_URL").map_err(|_| "set DATABASE_URL")?;
     match (library.as_str(), command) {
-        ("queen-jobs", Command::Idle { workers, queues, seconds }) => {
-            queen_jobs::idle(&url, workers, queues).await?;
-            for pause in [3, seconds] {
-                sleep(Duration::from_secs(pause)).await;
-                jobs::print_done();
-            }
-            // Stopping the workers is not part of the measurement.
-            std::process::exit(0)
-        }
         ("two-inserts", Command::Transactions { jobs }) => two_inserts::run(&url, jobs).await,
         ("apalis-postgres", command) => run::<apalis_postgres::Apalis>(&url, command).await,
         ("graphile_worker", command) => run::<graphile_worker::Graphile>(&url, command).await,
@@ -154,7 +143,6 @@ async fn run<L: Library>(url: &str, command: Command) -> Result {
             }
             return jobs::print(jobs, began.elapsed());
         }
-        Command::Idle { .. } => return Err("only queen-jobs can run this command".into()),
     }
     jobs::print_summary()
 }

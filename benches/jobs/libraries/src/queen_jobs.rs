@@ -63,12 +63,3 @@ impl Library for Queen {
         Ok(Worker::new().handle(noop).concurrency(concurrency).run_until(self.0, stop).await?)
     }
 }
-
-/// Starts workers that wait for jobs of all these queues.
-pub async fn idle(url: &str, workers: usize, queues: usize) -> Result {
-    for _ in 0..workers {
-        let worker = (1..queues).fold(Worker::new().handle(noop), |worker, n| worker.queue(format!("noop-{n}")));
-        tokio::spawn(worker.run_until(queen_jobs::connect(url).await?, std::future::pending::<()>()));
-    }
-    Ok(())
-}
