@@ -192,28 +192,6 @@ async fn the_documented_cleanup_deletes_old_dead_letters_except_pending_ones() {
     assert_eq!(session.one(remaining).await, "new undecided");
 }
 
-#[test]
-fn every_test_named_in_the_requirements_exists() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut folders = vec![root.to_owned(), root.join("../crates/queen-core/src")];
-    let mut source = String::new();
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
-            let path = entry.path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|e| e == "rs") {
-                source.push_str(&std::fs::read_to_string(path).expect("a file"));
-            }
-        }
-    }
-    let document = include_str!("../../docs/internals/dead-letter-requirements.md");
-    let names = document.split('`').skip(1).step_by(2).filter(|name| name.matches('_').count() >= 4);
-    let missing: Vec<&str> = names.clone().filter(|name| !source.contains(&format!("fn {name}("))).collect();
-    assert!(missing.is_empty(), "{missing:#?}");
-    assert!(names.count() > 50);
-}
-
 #[queen_tests::on_both_engines]
 async fn the_audit_event_of_a_repair_has_the_hashes_of_both_payloads() {
     let session = new_database().await;

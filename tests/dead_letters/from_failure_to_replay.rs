@@ -1,5 +1,4 @@
-//! The section "Testing strategy" of `docs/internals/dead-letter-requirements.md`: each test follows messages from
-//! their failure to the dead letter, or to the replay.
+//! Each test follows messages from their failure to the dead letter, or to the replay.
 
 use crate::support::*;
 use queen_tests::session::{Session, quote};

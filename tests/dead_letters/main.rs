@@ -1,5 +1,4 @@
-//! Tests of dead letters from the failure to the verified replay, and of requirements that no other layer tests.
-//! `docs/internals/dead-letter-requirements.md` lists all requirements with their tests.
+//! Tests of dead letters from the failure to the verified replay, and of their rules that no other layer tests.
 
 mod details;
 mod from_failure_to_replay;
