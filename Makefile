@@ -73,7 +73,7 @@ lint-layers:
 lint-clippy: prerequisites
 	$(CARGO) clippy --workspace --all-targets $(PG_FEATURES) --locked --keep-going -- -D warnings
 
-fmt: ## format the code in Rust and Python, and write the install script to sql/full/
+fmt: ## format the code in Rust and Python, and write the install script and the reference
 	$(CARGO) fmt --all
 	$(CARGO) xtask schema --write
 	scripts/lint-scripts.sh --format

@@ -1149,32 +1149,33 @@ END $$;
 
 -- functions/produce/cancel.sql
 
--- queen.cancel: cancels a message, so that a consumer group does not process it.
+-- Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
 --
--- A message that no consumer has got is not delivered. If a consumer is processing the message, queen removes the message
--- from the consumer's lease: an acknowledgment has no effect any more, and queen.renew_leases tells the consumer to stop.
--- Other consumer groups are not affected.
---
--- If a transaction has popped the message and is still open, the call returns 'running' and changes nothing: the message
--- is delivered again if that transaction rolls back.
---
--- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
+-- It works for scheduled messages, which it cancels for all groups, and in parallel partitions, where other groups
+-- still get the message. Commit soon: until then, the group does not get the earlier messages of the partition, and
+-- none at all if it has never popped.
 --
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
 --
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned.
---   consumer_group  Name of the consumer group. NULL means the group of consumers that do not name a group.
--- Result: 'cancelled'  The message was waiting, scheduled, or resting after a failure, and will not be processed.
---         'running'    A consumer is processing the message.
---         'done'       The group has completed the message, or it is a dead letter.
---         'unknown'    The queue has no such message, for example because retention has deleted it.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
+--                   groups.
+-- Result: The state of the message before the call.
+--         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered.
+--         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
+--           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
+--           message comes again after a rollback.
+--         - done: the group has completed it, or it is a dead letter.
+--         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
+--           first wait.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
 --         or consumer_group is NULL, and only named groups read the queue).
+-- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
--- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
---        cancelling it or one beside it.
+-- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
+--        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -1187,10 +1188,12 @@ REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 
 -- functions/produce/cancel_timer.sql
 
--- queen.cancel_timer: cancels a message that was scheduled for later.
+-- Cancels a message that was scheduled for later. Returns false if none is scheduled with this key.
 --
 -- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
 -- returns false. If the caller's transaction rolls back, the timer stays.
+--
+-- The call can come too late, so the consumer of a timeout should check whether it still applies.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -1198,6 +1201,7 @@ REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 --   transaction_id  Cancel the message only if it has this transaction id, and not one that has replaced it.
 -- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
 -- Errors: None.
+-- Example: SELECT queen.cancel_timer('reminders', 'invoice-7');
 -- Tables: queen.timer (deleted from).
 -- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
 CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
@@ -1212,13 +1216,14 @@ REVOKE ALL ON FUNCTION queen.cancel_timer(text, text, text) FROM PUBLIC;
 
 -- functions/produce/flush.sql
 
--- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
+-- Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
+-- Keeps their partitions locked until the transaction ends.
 --
--- After the call, the transaction can read its own messages, and its commit is shorter. But the partitions stay locked
--- until the transaction ends, as after queen.push_batch.
+-- Afterwards the transaction can read its own messages, and its commit is shorter.
 --
 -- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
 -- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
+-- Example: SELECT queen.flush();
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 CREATE FUNCTION queen.flush()
@@ -1234,24 +1239,32 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 
 -- functions/produce/push.sql
 
--- queen.push: stores one message in a queue when the caller's transaction commits, or later.
+-- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
+-- Needs no setup: the first push creates the queue and the partition.
 --
--- If the transaction or its savepoint rolls back, the message is not stored. The session keeps its pushes in memory
--- until the commit, so pushes, pops and acks of other sessions do not wait for an open transaction. All pushes of a
--- transaction to one partition are stored together and in order.
+-- The session keeps its pushes in memory until the commit, so other sessions do not wait for it. All pushes of a
+-- transaction to one partition are stored together and in order. To read the result, write
+-- `SELECT … FROM queen.push(…)`: with `SELECT (queen.push(…)).*`, PostgreSQL pushes once for each of the seven columns.
 --
--- A message is a duplicate if its partition already has a message with the same transaction id within the queue's
--- dedupWindowSeconds. The push does not store a duplicate. If two transactions push the same transaction id at the same
--- time, the duplicate is found only at commit. queen then drops the duplicate without an error, and counts it in the
--- column duplicates_dropped of the view queen.queues. With unique_until => 'started', queen always decides at commit: if
--- a consumer has got the other message by then, queen stores this one, although the call has returned 'duplicate'.
+-- A message is a duplicate, and is not stored, if its partition has got one with the same transaction id within the
+-- queue's dedupWindowSeconds. If two open transactions push the same id, the second commit drops its message without an
+-- error, and the view queen.queues counts it in duplicates_dropped. With `unique_until => 'started'`, the commit
+-- decides: if a consumer has got the other message by then, this one is stored although the call has returned
+-- duplicate. A prepared transaction always stores it.
 --
--- The first push to a queue or partition creates this queue or partition.
---
--- With delay or deliver_at, the call creates a timer: a row of queen.timer. At that time, a background worker, the
--- sidecar (queen's HTTP server), queen.wait or queen.run_timers stores the message exactly once, and searches for
--- duplicates. Until then, queen.cancel_timer can cancel it. Without timer_key, a repeated push returns the id of the
--- first message, with the status 'duplicate', unless it asks for an earlier time.
+-- With delay or deliver_at, the call creates a timer. Until its time, the message is not in the queue and delays no
+-- other. Then a background worker, the sidecar, queen.wait or queen.run_timers stores it:
+-- - It is stored exactly once, never early, and usually some milliseconds late. It keeps its message id.
+-- - Due messages of a partition are stored in the order of their times. One can be overtaken while a transaction
+--   changes or cancels it, and for a second after the commit of a transaction that stayed open past its time. Queues
+--   take turns.
+-- - A repeated push with the same partition and transaction id, for the same time or up to dedupWindowSeconds later,
+--   returns the first message id and the status duplicate. Other duplicates get an id of their own, and whichever is
+--   due later is dropped then: pushes with a timer_key, for an earlier time, beside an uncommitted original, or above
+--   READ COMMITTED.
+-- - If it cannot be stored, for example without an encryption key, queen tries again every few seconds. The view
+--   queen.timers has the cause in last_error.
+-- - For a task that repeats, schedule the next message in the transaction that acknowledges the current one.
 --
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
@@ -1260,18 +1273,19 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 --   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
 --                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
 --                   option parallel.
---   transaction_id  Id for finding duplicates, at most 65535 bytes. NULL means the message id.
+--   transaction_id  Id for finding duplicates: 1 to 65535 bytes, no control characters. NULL means the message id.
 --   trace_id        An id that consumers get unchanged.
 --   headers         A JSON object that consumers get unchanged.
 --   delay           Store the message this long after the call, at most queen.timer_horizon_days. Zero or a negative
 --                   delay means as soon as possible after the commit.
 --   deliver_at      Store the message at this time. Only one of delay and deliver_at can be given.
---   timer_key       Name of the timer, 1 to 512 bytes. If the queue has a timer with this key, the call replaces its
---                   message. Requires delay or deliver_at. NULL means the message id.
---   unique_until    Until when another message with this transaction id is a duplicate, instead of dedupWindowSeconds:
---                   'settled' (until all consumer groups have completed the message, or it is a dead letter) or
---                   'started' (until a consumer has got it). NULL means dedupWindowSeconds. Groups that have only popped
---                   from other, named partitions do not count.
+--   timer_key       Name of the timer, 1 to 512 bytes, for queen.cancel_timer. If the queue has a timer with this key,
+--                   the call replaces its message and time, and returns the status rescheduled. Requires delay or
+--                   deliver_at. NULL means the message id.
+--   unique_until    Until when another message with this transaction id is a duplicate, however long that takes:
+--                   'settled' (until all groups have completed the message, or it is a dead letter) or 'started' (until
+--                   a consumer has got it). Groups that have only popped from other, named partitions do not count. Not
+--                   with delay or deliver_at. NULL means dedupWindowSeconds.
 -- Result: One row. partition_id and offset are NULL, because queen assigns them later. For a duplicate, the row
 --         describes the message that is already stored.
 -- Errors: QN001 (invalid name or timer_key); QN002 (payload is NULL, or headers are not an object); QN003 (payload
@@ -1279,11 +1293,14 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 --         queue is encrypted and there is no valid encryption key); QN030 (the time is too far away); 22007 (the queue
 --         has deadlines, and the header x-deadline is not a timestamp); 22023 (delay and deliver_at, or timer_key
 --         without them). After an error, no message is stored.
+-- Example: SELECT * FROM queen.push('orders', '{"id": 1}', partition => 'customer-7', transaction_id => 'order-1');
+-- Example: SELECT * FROM queen.push('reminders', '{"invoice": 7}', delay => '14 days', timer_key => 'invoice-7');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
 -- Locks: None before the commit. During the commit, the rows of the partitions, in ascending order. With timer_key, the
---        row of the timer, until the transaction ends. With unique_until => 'started', a duplicate keeps the consumers of
---        its partition waiting during the commit, because they would otherwise miss the changes of this transaction.
+--        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
+--        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
+--        the commit, because they would otherwise miss the changes of this transaction.
 CREATE FUNCTION queen.push(
     queue text,
     payload jsonb,
@@ -1309,11 +1326,11 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 
 -- functions/produce/push_batch.sql
 
--- queen.push_batch: stores messages from a JSON array immediately instead of at commit.
+-- Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
+-- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
 --
--- The result has the offsets of the messages, and the function keeps payloads byte for byte. The partitions stay locked
--- until the transaction ends, so call this function in autocommit mode or just before the commit. Each call locks its
--- partitions in the same global order, so two calls of this function cannot deadlock.
+-- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
+-- several calls can.
 --
 -- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
 --
@@ -1326,6 +1343,7 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 --         queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN008 (items is not an array of
 --         such objects); QN009, QN010 (the queue is encrypted and there is no valid encryption key); 22P02 (traceId is
 --         not a UUID). After an error, no message is stored.
+-- Example: SELECT * FROM queen.push_batch('[{"queue": "orders", "payload": {"id": 1}}]');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
 -- Locks: The rows of the partitions, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.push_batch(items json)
@@ -1341,7 +1359,7 @@ REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
 
 -- functions/produce/push_many.sql
 
--- queen.push_many: stores several messages in one partition when the caller's transaction commits.
+-- Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
 --
 -- The call has the same effect as one queen.push for each payload.
 --
@@ -1353,6 +1371,7 @@ REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
 --                    id is used.
 -- Result: One row for each payload, in order, as in queen.push.
 -- Errors: The same as in queen.push; 22023 (the arrays have different lengths).
+-- Example: SELECT * FROM queen.push_many('orders', ARRAY['{"id": 1}', '{"id": 2}']::jsonb[]);
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 CREATE FUNCTION queen.push_many(
@@ -1372,12 +1391,11 @@ REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 
 -- functions/produce/run_timers.sql
 
--- queen.run_timers: stores the scheduled messages whose time has come, in short transactions.
+-- Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
 --
--- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work.
--- queen.wait does it if no background worker runs. Call the function in a loop only if you use none of them. Any number
--- of sessions can call it: each message is stored exactly once, even if a call is interrupted. The function does nothing
--- if queen.fire_timers is off.
+-- Background workers and the sidecar do the same work, and so does queen.wait if no worker runs. Call it in a loop only
+-- if you use none of them. Any number of sessions can: each message is stored exactly once, even if a call is
+-- interrupted. It does nothing if queen.fire_timers is off.
 --
 -- Arguments:
 --   max_ms       Return after this many milliseconds, or earlier if no message is due.
@@ -1387,6 +1405,7 @@ REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 -- Result: result is {"nextMs": milliseconds until the next call is useful}. 0 means that more messages are due now.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
 --         without the right to set queen.tenant).
+-- Example: CALL queen.run_timers();
 -- Tables: queen.timer (read, updated, deleted from); the tables of queen.push_batch.
 -- Locks: The rows of the timers, then the partitions in ascending order, until the messages are committed. The function
 --        waits at most 50 ms for a partition, and then tries again later.
@@ -1401,7 +1420,7 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 
 -- functions/produce/timer.sql
 
--- queen.timer: returns a message that is scheduled for later, with its payload.
+-- Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
 --
 -- The view queen.timers lists scheduled messages without their payloads.
 --
@@ -1412,6 +1431,7 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 -- Result: The message, with the status scheduled. created_at is the time at which it will be stored. partition_id,
 --         offset and segment_offset are NULL. The whole row is NULL if no message is scheduled with this key.
 -- Errors: None.
+-- Example: SELECT payload FROM queen.timer('reminders', 'invoice-7');
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
@@ -1426,15 +1446,13 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 
 -- functions/produce/transaction.sql
 
--- queen.transaction: pushes and acknowledges messages in one call. Either all operations succeed, or none has an
--- effect.
+-- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+-- Requires both roles, queen_producer and queen_consumer.
 --
--- The function is for programs that use JSON, and that process messages of one queue and push the results to another
--- queue exactly once. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
+-- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
--- If an operation fails, the call undoes all its operations and returns success false. A failed operation raises no
--- error, so the caller's transaction can continue. An operation also fails if it pushes a transaction id that the
--- partition already has.
+-- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
+-- acknowledgment without leaseId looks for its lease among requiredLeases.
 --
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
@@ -1445,6 +1463,7 @@ REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 --         reason and error describe the cause.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
 --         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+-- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
 --        ascending order, until the transaction ends.
@@ -1461,38 +1480,49 @@ REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 
 -- functions/consume/ack.sql
 
--- queen.ack: reports that one message was processed, or that it failed.
+-- Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
+-- In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+-- With the status failed or retry, a delay works as in queen.nack.
 --
--- In an ordered partition, completing a message also completes all messages before it. In a parallel partition (queue
--- option parallel), each message is acknowledged by itself. Completed messages stay stored.
---
--- If a message of an ordered partition fails, the lease ends, and all leased messages that are not completed are
--- delivered again. In a parallel partition, only the failed message is delivered again. If the message has failed more
--- often than the queue's retryLimit allows, it becomes a dead letter, and the group continues with the next message. If
--- the queue keeps no dead letters, the message is dropped.
---
--- Without lease_id, the call can complete a message, but cannot report a failure.
+-- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
+-- completed ends the lease, and the messages that are not settled come again. A final failure moves the group past the
+-- failed message, and so also settles those before it. The statuses are:
+-- - completed: the message is settled, and stays stored. The lease ends with its last message.
+-- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
+--   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
+-- - retry: the message comes again at once, and no failure is counted.
+-- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
---   status          completed (also success, acked, ok or NULL); failed (deliver the message again and count the
---                   failure; after retryLimit retries, make it a dead letter); retry (deliver the message again without
---                   counting a failure); dlq (make the message a dead letter now).
+--   status          completed (also success, acked, ok or NULL), failed, retry or dlq.
 --   consumer_group  Name of the consumer group. NULL means the group that holds lease_id or, without lease_id,
 --                   __QUEUE_MODE__, the group of consumers that do not name a group.
---   lease_id        The lease under which the message was delivered. If you pass the lease, the call fails if another
---                   consumer has received the message since.
---   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
+--                   received the message since. Without it, the call can complete a message, but cannot report a
+--                   failure.
+--   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
+--                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           With the status failed or retry, the time until the message is delivered again, as in queen.nack.
--- Result: One row. success tells whether the acknowledgment was accepted. If it was refused, error contains the reason,
---         but the call raises no SQL error.
+-- Result: One row. Completing a settled message returns success and noop. A refusal raises no SQL error, but returns
+--         success false and one of these in error:
+--         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
+--           leased message came without the lease id.
+--         - `no leased batch`: a failure came without a lease id, and the group has no lease in the partition.
+--         - `already committed: …`: the failed message is already settled.
+--         - `unresolvable: …`: the lease has no message with this transaction id.
+--         - `consumer not found`: the group has never got a message of this partition.
+--         - `partition not found`: the tenant has no such partition.
 -- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
 --         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT a.* FROM queen.pop('orders', 'billing') m,
+--          queen.ack(m.partition_id, m.transaction_id, 'completed', 'billing', m.lease_id) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in the partition, until the transaction ends.
+-- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
+--        partition, until the transaction ends.
 CREATE FUNCTION queen.ack(
     partition_id uuid,
     transaction_id text,
@@ -1517,7 +1547,7 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 
 -- functions/consume/ack_batch.sql
 
--- queen.ack_batch: acknowledges several messages.
+-- Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay}.
 --
 -- The acknowledgments of one partition and lease are applied together. If a message of an ordered partition has failed,
 -- the failed message and all later ones are delivered again, even if the call completes some of them. See queen.ack.
@@ -1527,10 +1557,11 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 --                    values of status are those of queen.ack. delay is a number of seconds, see queen.nack.
 --   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
 --                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
--- Result: One row for each acknowledgment, in order. If an id is malformed, the row has success false, but the call
---         raises no SQL error.
+-- Result: One row for each acknowledgment, in order, as in queen.ack. A missing or malformed partition id raises no SQL
+--         error, but is refused with `partitionId is required` or `partitionId is not a UUID`.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
 --         (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT * FROM queen.ack_batch('[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]', 'billing');
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -1546,14 +1577,13 @@ REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 
 -- functions/consume/ack_lease.sql
 
--- queen.ack_lease: completes all messages of a lease.
+-- Completes all messages of a lease and ends the lease. Returns their number; 0 if the lease has ended or expired.
 --
--- Call this function after a whole batch was processed successfully. In each partition of the lease, the consumer
--- group's cursor (its position) moves to the end of the lease, and the lease ends.
+-- Use it for a batch in which no message has failed.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
--- Result: The number of completed messages. The result is 0 if the lease has ended or expired.
+-- Example: SELECT queen.ack_lease(lease_id) FROM (SELECT DISTINCT lease_id FROM queen.pop('orders', 'billing', batch => 10)) p;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.ack_lease(lease_id uuid)
@@ -1568,14 +1598,12 @@ REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 
 -- functions/consume/nack.sql
 
--- queen.nack: reports that a consumer could not process a message.
+-- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+-- With a delay, queen delivers it again after that time, whatever retryLimit is.
+-- In an ordered partition, first acknowledge the messages before the failed one.
 --
--- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
--- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
--- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
--- So process a batch in order, and complete the earlier messages before the call.
---
--- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
+-- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
+-- it in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
 --
 -- Arguments:
 --   lease_id        The lease_id that queen.pop returned.
@@ -1590,6 +1618,7 @@ REVOKE ALL ON FUNCTION queen.ack_lease(uuid) FROM PUBLIC;
 -- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
 --         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
 --         segment); QN012 (unknown segment format).
+-- Example: SELECT n.* FROM queen.pop('orders', 'billing') m, queen.nack(m.lease_id, m.transaction_id, 'no such customer') n;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
@@ -1614,16 +1643,20 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM P
 
 -- functions/consume/next.sql
 
--- queen.next: completes the messages of a lease, waits for new messages, and delivers them, in one call.
+-- Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+-- Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
+-- Not allowed inside a transaction block.
 --
--- A consumer needs only this procedure: it passes the lease that it has received from the previous call. The messages of
--- this lease are completed in the transaction that delivers the next messages. Before the next call, report failed
--- messages with queen.nack; the next call then completes the others. In an ordered partition, a failure ends the lease, so
--- first complete the messages before the failed one with queen.ack.
+-- A simple consumer needs only this procedure. The lease is completed in the transaction that delivers the next
+-- messages. In an ordered partition, a failure ends the lease, so before queen.nack, complete the earlier messages with
+-- queen.ack.
 --
--- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
--- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
--- per message than a pop for each message.
+-- After a call that has returned fewer messages than batch, the next one first sleeps for gather_ms, and the group's
+-- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
+-- less CPU time and disk space per message than single pops.
+--
+-- Like queen.wait, it occupies its connection while it sleeps. A new named group gets only the messages that are stored
+-- after its first call.
 --
 -- Arguments:
 --   queue           The same as in queen.pop.
@@ -1642,6 +1675,7 @@ REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM P
 --         messages that the call has completed: 0 if the lease had ended or expired, and NULL without a lease.
 -- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
 --         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
+-- Example: CALL queen.next('orders', 'billing', batch => 10, timeout_ms => 5000);
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
 -- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
 CREATE PROCEDURE queen.next(
@@ -1667,25 +1701,33 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 
 -- functions/consume/pop.sql
 
--- queen.pop: delivers messages of a queue to a consumer group, under a lease.
+-- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
+-- A new named group receives only messages stored after its first pop, unless subscription_mode => 'all'.
+-- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
--- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
--- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
--- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
+-- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
+-- delivers them to many consumers at once, in any order. See docs/concepts.md.
 --
--- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
--- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
+-- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
+-- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
+-- ends its batch before a transaction id that the batch already has in that partition.
 --
--- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
--- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
--- it from its start. The group __QUEUE_MODE__ always starts with the oldest message.
+-- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
+-- and call. If one is in the middle of a batch, the batch ends before it.
 --
--- A pop without partition creates the queue if it does not exist. A pop with partition creates neither queue nor
--- partition, but subscribes the group.
+-- The first pop subscribes the group, and later ones cannot change where it starts; queen.seek can.
+-- - With subscription_mode new, the group starts now, or at its first queen.wait, and a NOTICE says how many messages
+--   it skips. It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
+-- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
+--   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
+-- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block
+--   that starts with the oldest message, a background worker commits it at once, and it survives a rollback. This needs
+--   a free worker slot, and a pop without partition or conflation. To subscribe a group in advance, call queen.seek.
 --
--- If the transaction rolls back, the pop has no effect, and the delivery does not count towards retryLimit or
--- maxDeliveries. If you process messages in the transaction of the pop, do the work in a savepoint, and call queen.nack
--- if it fails. The lease cannot expire during the transaction of the pop.
+-- A group with conflation gets only the newest message of each partition, even of a parallel one. When that is
+-- completed or becomes a dead letter, the older ones are skipped; until then the views count them. After a failure, the
+-- group gets whichever message is the newest by then. Completing an older message settles it and those before it, and
+-- keeps the lease.
 --
 -- Arguments:
 --   queue              Queue name: 1 to 255 characters, not blank, no control characters.
@@ -1700,24 +1742,22 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
 --                      by default.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
---   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false
---                      avoids the conversion of payloads to jsonb, which is about half the cost of a large pop.
---   conflation         If true, and this call subscribes the group, the group conflates: it gets only the newest
---                      message of each partition, and completing that message completes all messages before it. A group
---                      can never change between conflating and not conflating. Conflation is not allowed for
---                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
---                      subscribed.
+--   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
+--                      always has the payload.
+--   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
+--                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
+--                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
 --         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
 --         partition skips the damaged partition for a minute, with a WARNING).
+-- Example: SELECT * FROM queen.pop('orders', 'billing', batch => 10, subscription_mode => 'all');
 -- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
---        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
---        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
---        return no messages of this queue until the transaction ends.
+-- Locks: The group's cursor in each ordered partition that the call reads, and the delivered messages of a parallel
+--        one, until the transaction ends. The call skips what another transaction has locked. A pop that subscribes the
+--        group also locks the group.
 CREATE FUNCTION queen.pop(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',
@@ -1744,10 +1784,10 @@ REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text,
 
 -- functions/consume/pop_matching.sql
 
--- queen.pop_matching: delivers messages of all queues of a namespace or task to a consumer group.
+-- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
--- The function works like queen.pop, but delivers messages of all queues whose options namespace and task have the
--- given values, including queues that are created later.
+-- This includes queues that are created later. A queue that a push creates takes both options from its name: shop and
+-- invoices for shop.invoices.
 --
 -- Arguments:
 --   namespace          Read only queues whose option namespace has exactly this value.
@@ -1764,6 +1804,7 @@ REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text,
 -- Result: The same as in queen.pop.
 -- Errors: The same as in queen.pop; 22023 (neither namespace nor task). If a partition has a damaged segment, pops skip
 --         this partition for a minute, and raise a WARNING.
+-- Example: SELECT * FROM queen.pop_matching(namespace => 'shop', consumer_group => 'audit', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_matching(
@@ -1790,7 +1831,7 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 
 -- functions/consume/process_once.sql
 
--- queen.process_once: returns whether a consumer processes a message for the first time.
+-- Returns whether a consumer processes a message for the first time. If the caller's transaction rolls back, the call does not count.
 --
 -- The call stores an entry that the consumer has processed the message. If the caller's transaction rolls back, the
 -- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
@@ -1805,6 +1846,7 @@ REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boole
 -- Result: true for the first call, false for later calls. Maintenance deletes the entry after
 --         queen.processed_message_days days.
 -- Errors: QN001 (invalid consumer name); 22023 (message_id is NULL).
+-- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message (inserted into).
 -- Locks: The entry for this consumer and message, until the transaction ends.
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid)
@@ -1835,14 +1877,14 @@ REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
 
 -- functions/consume/release.sql
 
--- queen.release: ends a lease before it expires. Call this function when a consumer stops.
+-- Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
 --
--- Messages of the lease that are not acknowledged can be delivered again at once. Releasing does not count as a
--- failure.
+-- Call it when a consumer stops.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
 -- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
+-- Example: SELECT queen.release(lease_id) FROM queen.pop('orders', 'billing') LIMIT 1;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.release(lease_id uuid)
@@ -1857,10 +1899,9 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 
 -- functions/consume/renew_lease.sql
 
--- queen.renew_lease: extends a lease.
+-- Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
 --
--- After the call, the lease lasts for at least the given number of seconds in all its partitions. The call never
--- shortens a lease.
+-- It never shortens a lease. For messages that another transaction has locked, see queen.renew_leases.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
@@ -1868,6 +1909,7 @@ REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 -- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
 --         time. NULL if the lease has ended or expired.
 -- Errors: 22023 (seconds is out of range).
+-- Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop('orders', 'billing') LIMIT 1;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
@@ -1882,13 +1924,15 @@ REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 
 -- functions/consume/renew_leases.sql
 
--- queen.renew_leases: extends leases, and returns the messages that they still contain.
+-- Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
 --
--- Extends each lease like queen.renew_lease. A consumer that processes several messages at once should stop processing a
--- message that the result does not contain, because queen.cancel has cancelled it, or its lease has ended.
+-- A consumer that processes several messages at once should stop each one that the result lacks: queen.cancel has
+-- cancelled it, or its lease has ended.
 --
--- If another transaction is acknowledging messages of a parallel partition, the call does not wait for that transaction,
--- and does not extend the lease of these messages. No other consumer gets them while the transaction is open.
+-- In a parallel partition, the call does not wait for an open transaction that has acknowledged or cancelled a message,
+-- or is moving its group. It then extends neither this message nor those that were popped with it, returns them with
+-- their old expires_at, and sends a WARNING. No other consumer gets them while that transaction is open. Renew again
+-- afterwards: if the lease has expired by then, they are delivered again.
 --
 -- Arguments:
 --   lease_ids  The lease ids that queen.pop returned.
@@ -1896,6 +1940,7 @@ REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 -- Result: One row for consecutive messages of a lease, with the offsets of the first and the last one. No row if the lease
 --         has ended or expired.
 -- Errors: 22023 (seconds is out of range).
+-- Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop('orders', 'billing') LIMIT 1), 300);
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
 CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
@@ -1910,18 +1955,18 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 
 -- functions/consume/wait.sql
 
--- queen.wait: sleeps until a consumer group may find a message in a queue.
+-- Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
+-- Not allowed inside a transaction block.
 --
--- The procedure does not reserve messages. Call queen.pop next, which returns no message if another consumer was
--- faster. Unlike a function, a procedure holds no snapshot while it sleeps, so vacuum can remove dead rows. If the
--- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
--- call checks for messages periodically.
+-- It reserves nothing, so the next queen.pop finds no message if another consumer was faster. It is a procedure,
+-- because a function would hold a snapshot while it sleeps, and so hold back vacuum. If the library is preloaded, a
+-- commit wakes the call; otherwise it checks every 50 ms. It occupies its connection, also behind PgBouncer.
 --
--- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
--- it gets those since the first wait.
+-- It creates neither queue nor group, and holds back no retention. For a new group, it records the time of the first
+-- wait: a first pop with the mode new gets the messages since then. A standby or a read-only transaction records
+-- nothing, and dropping the group or the queue deletes the record.
 --
--- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
--- queen.run_timers does.
+-- If no background worker runs, it also stores the tenant's due scheduled messages, as queen.run_timers does.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -1931,6 +1976,7 @@ REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 -- Result: ready is true if there may be a message, and false after the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative).
+-- Example: CALL queen.wait('orders', 'billing', 5000);
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
@@ -1951,7 +1997,8 @@ REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
 
 -- functions/consume/wait_any.sql
 
--- queen.wait_any: sleeps until a consumer group may find a message in any of several queues.
+-- Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
+-- Returns the names of the queues. Not allowed inside a transaction block.
 --
 -- With this procedure, a worker of several queues needs only one waiting connection. In all other respects, the procedure
 -- works like queen.wait.
@@ -1965,6 +2012,7 @@ REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
 --         the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative, or queues is NULL, is empty or contains NULL).
+-- Example: CALL queen.wait_any('{orders,refunds}', 'billing', 5000);
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
@@ -1985,7 +2033,7 @@ REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 
 -- functions/inspect/depths.sql
 
--- queen.depths: counts the messages of all queues and consumer groups by state.
+-- Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
 --
 -- The function reads each partition once for all groups, so it costs less than the views queues and consumer_groups
 -- together. The function always sees the latest committed state, even in a REPEATABLE READ transaction.
@@ -1993,6 +2041,7 @@ REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 -- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
 --         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
 --         partitions_with_messages counts partitions with a stored message.
+-- Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
@@ -2011,7 +2060,7 @@ REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 
 -- functions/inspect/find_messages.sql
 
--- queen.find_messages: finds stored messages by their transaction id or message id, in all partitions.
+-- Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
 --
 -- Arguments:
 --   id        Transaction id or message id.
@@ -2021,6 +2070,7 @@ REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 -- Result: partition_ids and offsets of the messages, for queen.messages_at. complete is false if the time was not enough for
 --         all partitions.
 -- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 CREATE FUNCTION queen.find_messages(
@@ -2040,7 +2090,7 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 
 -- functions/inspect/message.sql
 
--- queen.message: returns one stored message by its transaction id.
+-- Returns one stored message by its transaction id, or NULL if it does not exist.
 --
 -- If several messages have this transaction id, the function returns the newest message.
 --
@@ -2051,6 +2101,7 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 --   redacted        If true, redact the message as queen.messages does.
 -- Result: The message, as in queen.messages. NULL if the message does not exist.
 -- Errors: QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT (queen.message(partition_id, 'order-1')).* FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.transaction_id, queen.subscription,
 --         queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
@@ -2067,10 +2118,11 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 
 -- functions/inspect/messages.sql
 
--- queen.messages: lists stored messages, newest first.
+-- Lists stored messages with their payloads, newest first, without consuming them.
 --
--- The function returns all stored messages, consumed or not. Its cost grows with the number of messages that it has to
--- decode, so pass a queue and a time range if many messages are stored.
+-- It returns all stored messages, consumed or not. Its cost grows with the number of messages that it decodes, and of
+-- partitions. So pass queue and "from" if many messages are stored, and partition or partition_ids if there are very
+-- many partitions.
 --
 -- Arguments:
 --   queue              Return only messages of this queue.
@@ -2078,8 +2130,8 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 --   "from"             Return only messages stored at or after this time.
 --   "to"               Return only messages stored before this time.
 --   status             Return only messages with this status: pending, processing, completed or dead_letter. A message
---                      is completed when all named consumer groups have settled it. The group __QUEUE_MODE__ counts
---                      only if there is no named group.
+--                      is completed when all named groups have settled it, including those that an open transaction is
+--                      creating. __QUEUE_MODE__ counts only if there is no named group.
 --   max_rows           Return at most this many rows. NULL means all. If the default limit leaves out messages, a
 --                      NOTICE says so.
 --   skip               Skip this many rows first.
@@ -2096,6 +2148,7 @@ REVOKE ALL ON FUNCTION queen.message(uuid, text, boolean, boolean) FROM PUBLIC;
 -- Result: One row for each message.
 -- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
 --         (unknown segment format).
+-- Example: SELECT * FROM queen.messages('orders', "from" => now() - interval '1 hour') WHERE payload @> '{"id": 1}';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
@@ -2125,7 +2178,7 @@ REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text
 
 -- functions/inspect/messages_at.sql
 
--- queen.messages_at: returns the messages with these offsets.
+-- Returns the messages with these partition ids and offsets, without consuming them.
 --
 -- Use this function to read the messages that queen.search_messages, queen.find_messages or queen.tail_messages has found.
 --
@@ -2140,6 +2193,7 @@ REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text
 -- Result: One row for each message that exists, in no particular order.
 -- Errors: 22023 (the arrays are NULL or have different lengths, or payload_chars or max_payload_bytes is negative); QN011 (damaged segment);
 --         QN012 (unknown segment format).
+-- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.messages_at(
@@ -2161,7 +2215,7 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 
 -- functions/inspect/partition_list.sql
 
--- queen.partition_list: lists the partitions of a queue, page by page.
+-- Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
 --
 -- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
 -- partitions and group_partitions compute all partitions of the queue before they return the first partition.
@@ -2181,6 +2235,7 @@ REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean
 --                   max_rows and prefix.
 -- Result: The partitions, with the columns of the views partitions and group_partitions.
 -- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
+-- Example: SELECT partition, pending FROM queen.partition_list('orders', after => 'customer-17', max_rows => 100);
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.partition_list(
@@ -2205,7 +2260,7 @@ REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, u
 
 -- functions/inspect/rate.sql
 
--- queen.rate: counts the messages of a queue by the time at which they were stored, for example for a plot.
+-- Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
 --
 -- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
 -- partitions and of buckets that have messages.
@@ -2220,6 +2275,7 @@ REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, u
 --         is 0 if there were none, or if retention has deleted them.
 -- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
 --         or the time range has more than 100000 buckets).
+-- Example: SELECT * FROM queen.rate('orders', now() - interval '1 day', '1 hour');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
 -- Locks: None.
 CREATE FUNCTION queen.rate(
@@ -2239,7 +2295,7 @@ REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM
 
 -- functions/inspect/read.sql
 
--- queen.read: reads the messages of a partition in order, without consuming them.
+-- Reads the messages of a partition in order, starting at an offset, without consuming them.
 --
 -- The function takes no lease and changes no group's position, so it is useful for audits and exports.
 --
@@ -2250,6 +2306,7 @@ REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM
 --   max_rows      Return at most this many rows.
 -- Result: The messages in the order of their offsets. No rows if the partition does not exist.
 -- Errors: 22023 (from_offset or max_rows is negative); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT r.* FROM queen.partitions p, queen.read(p.partition_id, 0) r WHERE p.queue = 'orders';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
@@ -2265,7 +2322,7 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 
 -- functions/inspect/search_messages.sql
 
--- queen.search_messages: searches payloads for a limited time, newest messages first.
+-- Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
 --
 -- Arguments:
 --   condition  Find messages for which the first result of this JSON path is neither missing nor false nor null.
@@ -2283,6 +2340,7 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 --         next is NULL if the search has reached the last message.
 -- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
 --         segment format).
+-- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
 CREATE FUNCTION queen.search_messages(
@@ -2308,37 +2366,43 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 
 -- functions/inspect/status.sql
 
--- queen.status: returns current problems, and how far the consumer groups are behind.
+-- Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
+--
+-- The kinds of problems under attention are:
+-- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
+-- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
+--   (new ones, over the last ten minutes), owner and runbook.
+-- - paused: a paused consumer group; also `by`.
+-- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
+-- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
+--   expiresAt.
+-- - redelivered: messages that were delivered 5 times without an answer, in a queue without maxDeliveries. In an
+--   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
+--   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
+--   retries or partitions.
+-- - behind: a consumer group that has not processed a message for more than 5 minutes; since is the time of this
+--   message.
+-- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads.
+-- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
+-- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
+-- - added_column: a column that an administrator has added to a table of queen; text has the remedy.
 --
 -- Arguments:
 --   max_groups  Return at most this many consumer groups. NULL returns all.
 -- Result: {"at", "totals", "attention", "groups", "more"}.
---         totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are those of
---         the slowest consumer group in each partition. stored and settled count all messages since the partitions were
---         created, so the differences between two calls are the messages that were pushed and processed in between.
---         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
---         up to 50 plans. The kinds are:
---           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
---           no_worker_slot  no background worker can start, because all max_worker_processes are in use
---           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
---                         (new ones, over the last ten minutes), owner and runbook
---           paused        a paused consumer group; also by
---           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
---           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
---           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
---                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
---                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
---           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
---                         message
---           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
---           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
---           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
---           added_column  a column that an administrator has added to a table of queen; text has the remedy
---         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
---         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
---         not processed. group is null for a queue with messages that no group reads.
---         more: the number of groups that are not in the list.
+--         - totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are
+--           those of the slowest consumer group in each partition. stored and settled count all messages since the
+--           partitions were created, so the differences between two calls are the messages that were pushed and
+--           processed in between.
+--         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
+--           each kind, but up to 50 plans.
+--         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first
+--           the paused groups, and then those that are furthest behind. behindSeconds is the age of the oldest message
+--           that the group has not processed. group is null for a queue with messages that no group reads.
+--         - more: the number of groups that are not in the list.
 -- Errors: None.
+-- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
 -- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
@@ -2481,29 +2545,28 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 
 -- functions/admin/configure.sql
 
--- queen.configure: creates a queue, or changes its options.
+-- Creates a queue or changes its options. Returns all options with their values.
+-- With mode merge, options that the call does not name keep their value; with replace, they get their default.
+-- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
+-- partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- With mode merge, options that the call does not name keep their value. With mode replace, options that the call does
--- not name get their default value. An option that is set to null gets its default value in both modes.
+-- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
+-- instead of 300.
 --
--- You need not configure a queue before you use it: the first push creates the queue with the same defaults, except
--- that leaseTime is 60 seconds instead of 300.
---
--- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
--- refused until there is a key.
+-- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
+-- are refused until there is one.
 --
 -- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
--- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
--- it may not change governance options of an existing queue, nor set deadLetterEffect.
+-- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
+-- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
---   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/reference/sql.md lists all options with their
---            units.
+--   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
 --   mode     merge or replace.
--- Result: All options of the queue with their values, as one JSON object.
 -- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
 --         (unknown mode); 42501 (queen_sidecar changes a governance option).
+-- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
@@ -2514,15 +2577,15 @@ CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode tex
 
 COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
 'Creates a queue or changes its options. Returns all options with their values.
-With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
-Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
-dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
+With mode merge, options that the call does not name keep their value; with replace, they get their default.
+null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
+partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 
 -- functions/admin/drop_consumer_group.sql
 
--- queen.drop_consumer_group: deletes the cursors (positions) and leases of a consumer group.
+-- Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
 --
 -- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
 -- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
@@ -2534,6 +2597,7 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 --   delete_metadata  Whether to delete the subscription, too.
 -- Result: The number of deleted cursors. A group has one cursor for each partition.
 -- Errors: QN001 (invalid name).
+-- Example: SELECT queen.drop_consumer_group('billing', 'orders');
 -- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.drop_consumer_group(
@@ -2552,15 +2616,15 @@ REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLI
 
 -- functions/admin/drop_queue.sql
 
--- queen.drop_queue: deletes a queue with its messages, timers, partitions, consumer groups, leases and dead letters.
+-- Deletes a queue with its messages, timers, consumer groups and dead letters. Returns false if there was nothing to delete.
 --
 -- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
 -- commit creates the queue again, like any first push.
 --
 -- Arguments:
 --   queue  Queue name.
--- Result: true, or false if there is neither a queue nor a timer with this name.
 -- Errors: QN001 (invalid name); 22023 (the transaction is REPEATABLE READ or SERIALIZABLE).
+-- Example: SELECT queen.drop_queue('orders');
 -- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
 -- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
 --        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
@@ -2571,16 +2635,16 @@ CREATE FUNCTION queen.drop_queue(queue text)
     AS 'MODULE_PATHNAME', 'queen_drop_queue';
 
 COMMENT ON FUNCTION queen.drop_queue(text) IS
-'Deletes a queue with its messages, consumer groups and dead letters. Returns false if there is no such queue.
+'Deletes a queue with its messages, timers, consumer groups and dead letters. Returns false if there was nothing to delete.
 Example: SELECT queen.drop_queue(''orders'');';
 REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 
 -- functions/admin/pause_group.sql
 
--- queen.pause_group: pauses a consumer group in one queue.
+-- Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
 --
--- Until queen.resume_group is called, pops of the group return no messages, and waiting pops continue to wait. The
--- group's consumers can still acknowledge messages, and renew or release leases. Failures are counted as usual.
+-- Waiting pops continue to wait. The group's consumers can still acknowledge messages, and renew or release leases.
+-- Failures are counted as usual. With the queue option autoPauseCount, queen pauses a group by itself.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -2589,6 +2653,7 @@ REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 -- Result: true if the call has paused the group. false if the group was already paused, which does not change the
 --         reason, or if the group has never popped from the queue.
 -- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Example: SELECT queen.pause_group('orders', 'billing', 'the payment provider is down');
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
 --        group (its first pop) or pauses it (an ack), but not for other pops and acks.
@@ -2608,7 +2673,7 @@ REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 
 -- functions/admin/resume_group.sql
 
--- queen.resume_group: resumes a paused consumer group in one queue.
+-- Resumes a paused consumer group in a queue. Returns false if it was not paused.
 --
 -- The call wakes waiting pops of the group. If the queue's option autoPauseCount had paused the group, earlier failures
 -- no longer count towards the next pause.
@@ -2616,8 +2681,8 @@ REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Name of the consumer group. __QUEUE_MODE__ means the group of consumers that do not name a group.
--- Result: true, or false if the group was not paused.
 -- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Example: SELECT queen.resume_group('orders', 'billing');
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The same as in queen.pause_group.
 CREATE FUNCTION queen.resume_group(queue text, consumer_group text)
@@ -2632,7 +2697,7 @@ REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
 
 -- functions/admin/seek.sql
 
--- queen.seek: sets the position from which a consumer group continues.
+-- Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
 --
 -- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
@@ -2648,6 +2713,7 @@ REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
 --         to_timestamp).
+-- Example: SELECT queen.seek('orders', 'billing', to_timestamp => now() - interval '1 day');
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -2670,13 +2736,14 @@ REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM P
 
 -- functions/admin/seek_preview.sql
 
--- queen.seek_preview: returns what a call of queen.seek with the same arguments would do, and changes nothing.
+-- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
 --
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that
 --         the group has not settled, and would not get any more.
 -- Errors: The same as in queen.seek.
+-- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.seek_preview(
@@ -2697,7 +2764,7 @@ REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text
 
 -- functions/admin/set_subscription.sql
 
--- queen.set_subscription: changes where a consumer group starts in partitions that it has not read yet.
+-- Changes where a consumer group starts in partitions that it has not read yet. Returns the number of its queues.
 --
 -- In partitions that the group has already read, its position does not change: use queen.seek for them.
 --
@@ -2705,8 +2772,8 @@ REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text
 --   consumer_group  Name of the consumer group.
 --   start_at        The group starts with the first messages stored at or after this time. A time before the first
 --                   message means the beginning.
--- Result: The number of queues to which the group is subscribed.
 -- Errors: QN001 (invalid name); 22023 (start_at is NULL).
+-- Example: SELECT queen.set_subscription('billing', now() - interval '1 day');
 -- Tables: queen.queue (read); queen.subscription, queen.ready (written).
 -- Locks: The group in each queue to which it is subscribed, until the transaction ends. Until then, its pops skip
 --        parallel partitions.
@@ -2722,14 +2789,14 @@ REVOKE ALL ON FUNCTION queen.set_subscription(text, timestamptz) FROM PUBLIC;
 
 -- functions/dead_letters/actor.sql
 
--- queen.actor: returns the name that the audit log records for this session.
+-- Returns the name that the audit log records for this session: the setting queen.actor or the login.
 --
 -- The name is the setting queen.actor or, if this setting is empty, the login of the session, even after SET ROLE. Only
 -- superusers and queen_sidecar may set queen.actor. The function is written in C, because calling it loads the library,
 -- and PostgreSQL checks only then whether the session may set queen.actor.
 --
--- Result: The name for the audit log.
 -- Errors: 42501 (the session has set queen.actor without the right to do so).
+-- Example: SELECT queen.actor();
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.actor()
@@ -2744,7 +2811,7 @@ REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 
 -- functions/dead_letters/dlq.sql
 
--- queen.dlq: lists pending and approved dead letters, newest failure first.
+-- Lists pending and approved dead letters, newest failure first.
 --
 -- The order is stable, so you can get the next page with skip. For many dead letters or more filters, use
 -- queen.dlq_list.
@@ -2762,6 +2829,7 @@ REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 --   redacted           If true, redact encrypted payloads even if the caller may read them.
 -- Result: The dead letters. A payload that cannot be decrypted is returned as stored, and is_encrypted is then true.
 -- Errors: 22023 (max_rows, skip or max_payload_bytes is negative).
+-- Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq(
@@ -2787,7 +2855,7 @@ REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int,
 
 -- functions/dead_letters/dlq_ancestry.sql
 
--- queen.dlq_ancestry: returns the original message and all replays of a message.
+-- Returns the original of a replayed message and all its replays, the original first.
 --
 -- The function reads the audit log, so it works even if the dead letters have been deleted.
 --
@@ -2795,6 +2863,7 @@ REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int,
 --   message_id  Id of the original message or of any of its replays.
 -- Result: One row for each message, the original first. No rows if the message has no replays and is not a replay
 --         itself.
+-- Example: SELECT a.* FROM queen.messages('orders') m, queen.dlq_ancestry(m.message_id) a;
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
@@ -2835,12 +2904,12 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_ancestry(uuid) IS
 'Returns the original of a replayed message and all its replays, the original first.
-Example: SELECT hops, transaction_id, action, actor FROM queen.messages(''orders'') m, queen.dlq_ancestry(m.message_id);';
+Example: SELECT a.* FROM queen.messages(''orders'') m, queen.dlq_ancestry(m.message_id) a;';
 REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_count.sql
 
--- queen.dlq_count: counts the dead letters that match a filter.
+-- Counts the dead letters that match a filter.
 --
 -- The result is exact. The cost of the call depends on the number of different kinds of failures, not on the number of
 -- dead letters.
@@ -2852,8 +2921,8 @@ REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
 --   error_code      Count only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Count only dead letters with this fingerprint.
 --   status          Count only dead letters with this status. all means every status; NULL means pending and approved.
--- Result: The number of dead letters.
 -- Errors: 22023 (unknown class or status).
+-- Example: SELECT queen.dlq_count('orders', failure_class => 'transient');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_count(
@@ -2875,7 +2944,7 @@ REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM 
 
 -- functions/dead_letters/dlq_delete.sql
 
--- queen.dlq_delete: deletes all dead letters of one message.
+-- Deletes the dead letters of one message, for all consumer groups. Returns their number.
 --
 -- Each consumer group can have its own dead letter of a message. To delete only one dead letter, use
 -- queen.dlq_delete_row.
@@ -2883,7 +2952,7 @@ REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM 
 -- Arguments:
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
--- Result: The number of deleted dead letters.
+-- Example: SELECT queen.dlq_delete(partition_id, transaction_id) FROM queen.dlq('orders') WHERE error = 'test';
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
@@ -2898,13 +2967,13 @@ REVOKE ALL ON FUNCTION queen.dlq_delete(uuid, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_delete_row.sql
 
--- queen.dlq_delete_row: deletes one dead letter.
+-- Deletes one dead letter. Returns 1, or 0 if there is none with this id.
 --
 -- The message itself stays in its partition until retention removes it.
 --
 -- Arguments:
 --   dlq_id  Id of the dead letter.
--- Result: The number of deleted dead letters: 1, or 0 if the dead letter does not exist.
+-- Example: SELECT queen.dlq_delete_row(id) FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted row, until the transaction ends.
 CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
@@ -2919,22 +2988,28 @@ REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_discard.sql
 
--- queen.dlq_discard: marks dead letters as discarded, which means that they will not be replayed.
+-- Marks dead letters as discarded, which means that they will not be replayed. They stay stored. Returns their number.
 --
--- Discarded dead letters stay stored. The audit log gets one entry for each discarded dead letter. If the call has a
--- filter, the audit log also gets the entry discarded_by_filter with the number of discarded dead letters.
+-- Lists leave them out by default. The audit log gets an entry for each, and with a filter also the entry
+-- discarded_by_filter with their number. The causes are:
+-- - obsolete: the business no longer needs the effect of the message.
+-- - superseded: a later message had the same effect, or reversed it.
+-- - test: it was sent for a test.
+-- - malformed: it cannot be read, and must not be repaired.
+-- - satisfied: your data shows that it has had its effect.
+-- - unlawful: it must not be processed, for legal reasons.
 --
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
 --            replayed or discarded.
---   cause    Why the messages are not needed: obsolete, superseded, test, malformed, satisfied or unlawful.
+--   cause    Why the messages are not needed.
 --   note     An explanation for the audit log, which must not be blank.
 --   filter   Pass a filter instead of ids to discard all pending dead letters that match. The keys are the same as in
 --            the filter of queen.dlq_plan. Dead letters that are approved for a replay do not match.
 --   dry_run  If true, only return the number of dead letters that match, and change nothing.
--- Result: The number of discarded dead letters.
 -- Errors: 22023 (unknown cause, blank note, both or neither of ids and filter, or invalid filter); QN025 (the filter
 --         matches more than 1000000 dead letters).
+-- Example: SELECT queen.dlq_discard(cause => 'test', note => 'sent by the load test', filter => '{"queue": "orders"}', dry_run => true);
 -- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_discard(
@@ -3020,11 +3095,15 @@ REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FRO
 
 -- functions/dead_letters/dlq_events.sql
 
--- queen.dlq_events: reads the audit log of dead letters.
+-- Reads the audit log of dead letters: who changed dead letters, groups and queues, how, when and why.
 --
 -- The function returns the oldest entries first, unless newest_first is true. To read new entries repeatedly, pass the
 -- highest seq that you have read as after_seq. An entry gets its seq before its transaction commits, so an entry of a
 -- long transaction can appear after entries with a higher seq.
+--
+-- The log has every replay, repair, discard and deletion of dead letters, every pause, seek and drop of a group,
+-- dropped queues, cancelled messages, and changes of options for dead letters or retention. No role can change or
+-- delete an entry. docs/guides/dead-letters.md lists the actions.
 --
 -- Arguments:
 --   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned
@@ -3043,6 +3122,7 @@ REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FRO
 --   action        Return only entries with this action.
 -- Result: One row for each entry.
 -- Errors: 22023 (max_rows is negative).
+-- Example: SELECT at, actor, action, detail FROM queen.dlq_events('orders', newest_first => true, records => false);
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_events(
@@ -3102,7 +3182,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 
 -- functions/dead_letters/dlq_failures.sql
 
--- queen.dlq_failures: lists the failures that dead letters have in common, those with the most dead letters first.
+-- Lists the failures that dead letters have in common, with their number, times and newest error.
 --
 -- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
 -- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
@@ -3121,6 +3201,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 -- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
 --         pending, approved, replayed and discarded count the dead letters with any status.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).
 -- Locks: The call never waits for a lock.
@@ -3248,10 +3329,10 @@ REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, ti
 
 -- functions/dead_letters/dlq_list.sql
 
--- queen.dlq_list: lists the dead letters that match a filter, page by page.
+-- Lists the dead letters that match a filter, newest failure first, page by page.
 --
--- The function returns the dead letters with the newest failures first, in a stable order. The cost of a page does not
--- depend on the number of dead letters.
+-- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
+-- letters.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -3268,6 +3349,7 @@ REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, ti
 -- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
 --         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_list(
@@ -3294,27 +3376,32 @@ REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timest
 
 -- functions/dead_letters/dlq_move_v1.sql
 
--- queen.dlq_move_v1: replays one dead letter, which means that its message is pushed to a queue again.
+-- Replays a dead letter: moves its message to the end of its queue or of another queue. The result is moved, duplicate, gone or redacted.
 --
--- The function pushes the message to the end of its own or another partition, and deletes the dead letter in the same
--- transaction. The new message gets the transaction id dlq:<id of the dead letter>, and its count of failures starts at
--- 0. If the destination queue is encrypted, the message is encrypted, too. If two calls run at the same time, one call
--- moves the message and the other returns gone. If the destination already has a message with this transaction id, the
--- dead letter stays.
+-- It pushes the message and deletes the dead letter in one transaction. The new message has the transaction id
+-- `dlq:<id of the dead letter>` and no failures, and is encrypted if the destination is. Every group of the queue gets
+-- it, even one that has processed the original.
 --
--- The name of the function has a version number because programs depend on the form of the result. If the form changes,
--- there will be a new function.
+-- The name has a version number, because programs depend on the form of the result. Another form would get a new
+-- function.
 --
 -- Arguments:
 --   dlq_id        Id of the dead letter.
 --   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
 -- Result: {"result", "queue", "partition", "consumerGroup", "dlqId", "originalTransactionId", "messageId",
---         "transactionId", "offset"}. The values of result are moved; duplicate (the dead letter stays); gone (no such
---         dead letter, or already replayed or discarded); redacted (the dead letter stays: its payload is redacted, and
---         retention has removed the original message).
+--         "transactionId", "offset"}. The values of result are:
+--         - moved: the message was pushed.
+--         - duplicate: the destination has a message with this transaction id, so the dead letter stays. A queue with
+--           dedupWindowSeconds 0 does not check this.
+--         - gone: there is no such dead letter, or it is already replayed or discarded. Of two concurrent calls, one
+--           returns this.
+--         - redacted: the payload is redacted, and retention has removed the original message, so the dead letter
+--           stays.
 -- Errors: QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no valid encryption key; the
---         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved).
+--         dead letter stays); QN022 (the queue has requireApproval, and the dead letter is not approved, or its plan is
+--         paused or canary_done).
+-- Example: SELECT queen.dlq_move_v1(id) FROM queen.dlq('orders');
 -- Tables: queen.dead_letter_record (deleted from); queen.dlq_event (written); the tables of queen.push_batch.
 -- Locks: The dead letter, then the destination partition, until the transaction ends.
 CREATE FUNCTION queen.dlq_move_v1(dlq_id uuid, to_queue text DEFAULT NULL, to_partition text DEFAULT NULL)
@@ -3329,7 +3416,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_note.sql
 
--- queen.dlq_note: adds a note to a failure that dead letters have in common, for other people who work on it.
+-- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
 --
 -- The function queen.dlq_failures returns the newest note of each failure. The audit log keeps all notes.
 --
@@ -3339,6 +3426,7 @@ REVOKE ALL ON FUNCTION queen.dlq_move_v1(uuid, text, text) FROM PUBLIC;
 --   fingerprint     Fingerprint of the failure.
 --   note            The note, at most 2000 characters. An empty note removes the last one.
 -- Errors: QN027 (there is no dead letter with this queue, consumer group and fingerprint); 22023 (note is NULL or too long).
+-- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures() LIMIT 1;
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text, note text)
@@ -3368,15 +3456,16 @@ REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_purge.sql
 
--- queen.dlq_purge: deletes all dead letters of a queue.
+-- Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
 --
--- The queue name is required, so no call can delete the dead letters of all queues.
+-- It deletes them whatever their status is. The queue is required, so no call can delete the dead letters of all
+-- queues.
 --
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Delete only dead letters of this consumer group.
--- Result: The number of deleted dead letters.
 -- Errors: QN001 (invalid name).
+-- Example: SELECT queen.dlq_purge('orders', 'billing');
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
@@ -3391,23 +3480,28 @@ REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_repair.sql
 
--- queen.dlq_repair: replays a dead letter with a corrected payload.
+-- Replays a dead letter with a corrected payload, as a new message. The dead letter keeps the original payload.
 --
--- The corrected message is a new message. The new message has its own id, the transaction id repair:<uuid>, and headers
--- with the ids of the original message. The dead letter keeps the original payload and gets the status replayed.
+-- The new message has its own id, the transaction id `repair:<uuid>`, and headers with the ids of the original. A
+-- consumer that passes `x-causation-id` to queen.process_once skips it if it has processed the original. The dead
+-- letter gets the status replayed, and the audit log the hashes of both payloads.
+--
+-- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. The plan stores only a hash, so
+-- send the payload to the approver, who compares its SHA-256 with repairHash. Then pass the same payload, byte for
+-- byte, and the same destination. The repair completes the plan.
 --
 -- Arguments:
---   dlq_id        Id of the dead letter, which must be pending or approved. If its queue has requireApproval, another
---                 person must first approve a replay plan for this payload (argument repair of queen.dlq_plan) and
---                 destination. The repair then completes this plan.
+--   dlq_id        Id of the dead letter, which must be pending or approved.
 --   payload       The new payload, any JSON.
 --   reason        Why the payload was changed. Must not be blank.
 --   to_queue      Destination queue, which is created if it does not exist. NULL means the original queue.
 --   to_partition  Destination partition, which is created if it does not exist. NULL means the original partition.
 -- Result: The same as in queen.dlq_move_v1, with the additional key partitionId. The value of result is repaired.
--- Errors: QN027 (no such dead letter); QN022 (this payload is not approved); 22023 (blank reason); QN002 (payload is
---         NULL or contains "[REDACTED]"); QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the
---         destination is encrypted and there is no valid encryption key).
+-- Errors: QN027 (no such dead letter, or it is replayed or discarded); QN022 (this payload is not approved); 22023
+--         (blank reason); QN002 (payload is NULL or contains `[REDACTED]`: get the missing values from the producer);
+--         QN003 (payload too large); QN001 (invalid name); QN009, QN010 (the destination is encrypted and there is no
+--         valid encryption key).
+-- Example: SELECT queen.dlq_repair(id, '{"id": 7, "total": 12}', 'total was text') FROM queen.dlq('orders');
 -- Tables: queen.dead_letter_record, queen.replay_plan, queen.replay_item (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: The replay plan, if there is one, then the locks of queen.dlq_move_v1.
@@ -3429,7 +3523,11 @@ REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLI
 
 -- functions/dead_letters/dlq_stats.sql
 
--- queen.dlq_stats: returns counts, ages and rates of dead letters, by queue and consumer group.
+-- Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
+--
+-- The sidecar exports these figures to Prometheus. The most important one for an alert is oldest_pending_seconds. A
+-- net_per_minute that stays above 0 means that dead letters arrive faster than people handle them, and a high
+-- exhaustion_rate that the failure is not transient.
 --
 -- Arguments:
 --   queue           Return only the row of this queue.
@@ -3438,6 +3536,7 @@ REVOKE ALL ON FUNCTION queen.dlq_repair(uuid, json, text, text, text) FROM PUBLI
 -- Result: One row for each queue and consumer group that has dead letters, or has got new ones in the last
 --         window_minutes.
 -- Errors: 22023 (window_minutes is out of range).
+-- Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_stats(
@@ -3456,10 +3555,10 @@ REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
 
 -- functions/replay/dlq_approve.sql
 
--- queen.dlq_approve: approves a replay plan that another person has made.
+-- Approves a replay plan that another person has made.
 --
--- The dead letters of the plan change from pending to approved. If the plan ends before it has replayed a dead letter,
--- this dead letter becomes pending again.
+-- Its dead letters change from pending to approved. Names that differ only in case, spaces or invisible characters
+-- count as the same person.
 --
 -- Arguments:
 --   plan_id  Id of the replay plan, whose state must be planned.
@@ -3468,6 +3567,7 @@ REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
 -- Errors: QN020 (no such plan); QN026 (the caller has made the plan, perhaps under another spelling of the name); QN021
 --         (the state is not planned); QN023 (the plan has expired); QN025 (the plan has more dead letters than its
 --         max_records); QN024 (the plan was changed after it was made).
+-- Example: SELECT queen.dlq_approve(plan_id, 'looked at change 4711') FROM queen.replay_plans WHERE state = 'planned';
 -- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The plan, then its dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_approve(plan_id uuid, note text DEFAULT NULL)
@@ -3482,7 +3582,7 @@ REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
 
 -- functions/replay/dlq_cancel_plan.sql
 
--- queen.dlq_cancel_plan: ends a replay plan before it is done.
+-- Ends a replay plan before it is done. Messages that it has already replayed stay in their queues.
 --
 -- Messages that the plan has already replayed stay in their queues. Approved dead letters that the plan has not
 -- replayed are pending again.
@@ -3492,6 +3592,7 @@ REVOKE ALL ON FUNCTION queen.dlq_approve(uuid, text) FROM PUBLIC;
 --   note     A note for the audit log.
 -- Result: The same as in queen.dlq_plan_status.
 -- Errors: QN020 (no such plan); QN021 (the plan has ended); QN023 (the plan has expired).
+-- Example: SELECT queen.dlq_cancel_plan(plan_id) FROM queen.replay_plans WHERE state = 'paused';
 -- Tables: queen.replay_plan, queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The plan, then its dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_cancel_plan(plan_id uuid, note text DEFAULT NULL)
@@ -3506,13 +3607,13 @@ REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
 
 -- functions/replay/dlq_effect.sql
 
--- queen.dlq_effect: tells what dead letters mean for the business, for example how many orders wait.
+-- Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
 --
--- The function passes the dead letters of each queue to the function that the queue's option deadLetterEffect names:
---   CREATE FUNCTION shop.effect(messages jsonb) RETURNS TABLE (label text, value text) … SECURITY DEFINER
--- messages is an array of {"id", "queue", "partition", "consumerGroup", "transactionId", "error", "failedAt", "payload"}. The
--- payload is null if jsonb cannot represent it, and redacted if the caller may not see it. The function must be SECURITY
--- DEFINER, so that it runs with the rights of its owner and not with those of the caller. It cannot write.
+-- It passes the dead letters of each queue to that queue's function, which has the form `shop.effect(messages jsonb)
+-- RETURNS TABLE (label text, value text)`. messages is an array of {"id", "queue", "partition", "consumerGroup",
+-- "transactionId", "error", "failedAt", "payload"}. The payload is null if jsonb cannot represent it, and redacted if
+-- the caller may not see it. The function must be SECURITY DEFINER, so that it runs with the rights of its owner and
+-- not with those of the caller. It cannot write.
 --
 -- Arguments:
 --   ids     The dead letters with these ids, as in queen.dlq_plan.
@@ -3520,6 +3621,7 @@ REVOKE ALL ON FUNCTION queen.dlq_cancel_plan(uuid, text) FROM PUBLIC;
 -- Result: At most 10 rows of each function, which gets at most 10000 dead letters. No rows if no queue has the option.
 -- Errors: 42883 (the function does not exist); 42501 (it is not SECURITY DEFINER, or the caller may not call it); those of
 --         queen.dlq_plan for ids and filter; errors of the function itself.
+-- Example: SELECT * FROM queen.dlq_effect(filter => '{"queue": "orders"}');
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
@@ -3576,7 +3678,7 @@ REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
 
 -- functions/replay/dlq_pause_plan.sql
 
--- queen.dlq_pause_plan: pauses a running replay plan.
+-- Pauses a running replay plan.
 --
 -- If the plan is moving a batch of messages, the call waits until this batch is finished. A batch has at most as many
 -- messages as the plan moves in a tenth of a second.
@@ -3585,6 +3687,7 @@ REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
 --   plan_id  Id of the replay plan.
 -- Result: The same as in queen.dlq_plan_status.
 -- Errors: QN020 (no such plan); QN021 (the plan is not running); QN023 (the plan has expired).
+-- Example: SELECT queen.dlq_pause_plan(plan_id) FROM queen.replay_plans WHERE state = 'running';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
@@ -3599,11 +3702,23 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 
 -- functions/replay/dlq_plan.sql
 
--- queen.dlq_plan: plans a replay of dead letters.
+-- Plans a replay of dead letters: selects them, their destination and the rate. dlq_run starts the replay.
 --
--- The plan contains the dead letters that exist now. If a replayed message fails again, its new dead letter is not part
--- of the plan. The plan replays nothing until queen.dlq_run starts it. If one of the queues has the option
--- requireApproval, another person must first call queen.dlq_approve.
+-- The plan replays nothing until queen.dlq_run starts it. If one of its queues has the option requireApproval, even one
+-- that got it after the planning, another person must first call queen.dlq_approve.
+-- - Its list of dead letters never changes. If a replayed message fails again, the new dead letter is not in the plan,
+--   so no message is replayed in a loop.
+-- - An approval holds until expires_at, and only while dead letters, destination, rate, canary, reason and expiry are
+--   unchanged.
+-- - Each message is replayed once, even across a crash, because it is pushed and counted in one transaction. Its dead
+--   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
+-- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
+--   an interruption.
+-- - A replayed message comes after the newer ones of its partition. It has the headers `x-causation-id` and
+--   `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the number of replays.
+--
+-- A dead letter is overtaken if its group has processed or skipped a later message of the same ordered partition, not
+-- counting dead letters that were not replayed. Its replay breaks the order.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -3611,11 +3726,10 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 blank.
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
---   filter        Pass a filter instead of ids to replay all pending dead letters that match all keys. The keys are
---                 queue, consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and
---                 before to), payload (a jsonpath whose first result is neither missing nor false nor null), and
---                 overtaken. {"overtaken": "no"} leaves out dead letters whose group has already processed later messages
---                 of the same partition.
+--   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
+--                 fingerprint, from and to (failed_at is at or after from, and before to), and payload (a jsonpath
+--                 whose first result is neither missing nor false nor null). {"overtaken": "no"} leaves out the
+--                 overtaken ones, however many there are.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -3629,14 +3743,18 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   repair        The corrected payload for the one dead letter in ids. The plan stores only its hash. After the
 --                 approval, call queen.dlq_repair with this payload; queen.dlq_run refuses such a plan.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash": hex SHA-256 or null, "sample": up to 5 dead letters}. planId is null for
---         a dry run. heldElsewhere is the number of dead letters that are also in another plan that has not ended. Only
---         the first plan replays such a dead letter, and the other plan counts it as gone. A dry run also returns
---         {"overtaken": {"count", "checked", "sample"}}: the number of dead letters whose group has already processed later
---         messages of the same partition, and up to 5 of them with the number of these messages, `later`. Only the first
---         10000 dead letters of the plan are checked, so that a dry run takes at most about a second longer.
+--         "digest", "expiresAt", "repairHash", "sample"}.
+--         - planId: null for a dry run.
+--         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
+--           them, and the other counts them as gone.
+--         - repairHash: the SHA-256 of repair in hex, or null.
+--         - sample: up to 5 dead letters.
+--         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
+--           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
+--           second.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]").
+-- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
 -- Locks: No other call waits for the locks of this call.
@@ -3794,7 +3912,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, num
 
 -- functions/replay/dlq_plan_records.sql
 
--- queen.dlq_plan_records: lists the dead letters of a replay plan, and what happened to their messages.
+-- Lists the dead letters of a replay plan, and whether their messages were replayed, processed or have failed again.
 --
 -- Arguments:
 --   plan_id     Id of the replay plan.
@@ -3803,6 +3921,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, num
 --   max_rows    Return at most this many rows.
 -- Result: One row for each dead letter, in the order in which the plan replays them.
 -- Errors: QN020 (no such plan); 22023 (negative max_rows).
+-- Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.dlq_event, queen.partition, queen.queue,
 --         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
 -- Locks: None.
@@ -3882,23 +4001,32 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 
 -- functions/replay/dlq_plan_status.sql
 
--- queen.dlq_plan_status: returns the state and the progress of a replay plan.
+-- Returns the state and progress of a replay plan, and the results of its canary.
 --
--- While a plan runs, the result includes all messages that the plan has already replayed and committed.
+-- The states, and the calls that lead on from them:
+-- - planned: queen.dlq_approve, or queen.dlq_run if the plan needs no approval.
+-- - approved: queen.dlq_run.
+-- - running: queen.dlq_pause_plan. The plan becomes canary_done or done by itself.
+-- - paused: queen.dlq_resume_plan.
+-- - canary_done: queen.dlq_widen, unless auto_widen continues the plan.
+-- - done, cancelled (by queen.dlq_cancel_plan) or expired: none. Dead letters that were not replayed are pending again.
 --
 -- Arguments:
 --   plan_id  Id of the replay plan.
 -- Result: {"planId", "state", "phase", "planned", "moved", "duplicate", "failed", "gone", "refused", "remaining",
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
---         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}. state is
---         planned, approved, running, paused, canary_done (stopped until queen.dlq_widen), done, cancelled or expired.
---         planned is always the sum of moved, duplicate, failed, gone, refused and remaining. canary describes only the
---         messages of the canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining",
---         "failedAgain", "settled", "stillPending"}. errors has up to 5 dead letters that failed or were refused:
---         [{"dlqId", "state", "error"}]. pausedGroups has the consumer groups that should process the canary but are
---         paused, so its messages stay pending: [{"queue", "consumerGroup"}].
+--         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}.
+--         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
+--         - gone: a person or another plan has already handled the dead letter.
+--         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
+--           replay.
+--         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
+--           "settled", "stillPending"}, for the messages of the canary.
+--         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
+--         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 -- Errors: QN020 (no such plan).
+-- Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_plan_status(plan_id uuid)
@@ -3954,7 +4082,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
 
 -- functions/replay/dlq_resume_plan.sql
 
--- queen.dlq_resume_plan: resumes a paused replay plan.
+-- Resumes a paused replay plan.
 --
 -- The plan continues at its normal rate, and does not replay messages faster to make up for the pause.
 --
@@ -3963,6 +4091,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
 -- Result: The same as in queen.dlq_plan_status.
 -- Errors: QN020 (no such plan); QN021 (the plan is not paused); QN023 (the plan has expired); QN024 (the plan was
 --         changed after it was made or approved); QN025 (the plan has more dead letters than its max_records).
+-- Example: SELECT queen.dlq_resume_plan(plan_id) FROM queen.replay_plans WHERE state = 'paused';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_resume_plan(plan_id uuid)
@@ -3977,10 +4106,9 @@ REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
 
 -- functions/replay/dlq_run.sql
 
--- queen.dlq_run: starts a replay plan.
+-- Starts a replay plan, which first replays its canary.
 --
--- The background worker, the sidecar (queen's HTTP server) or queen.run_replays then replays the messages. The plan
--- begins with its canary, a few messages that test the replay.
+-- A background worker, the sidecar or queen.run_replays then replays the messages.
 --
 -- Arguments:
 --   plan_id  Id of the replay plan.
@@ -3988,6 +4116,7 @@ REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
 -- Errors: QN020 (no such plan); QN021 (the plan was already started or has ended, or is for a repair); QN022 (the plan
 --         needs an approval); QN023 (the plan has expired); QN024 (the plan was changed after it was made or approved);
 --         QN025 (the plan has more dead letters than its max_records).
+-- Example: SELECT queen.dlq_run(plan_id) FROM queen.replay_plans WHERE state = 'approved';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_run(plan_id uuid)
@@ -4002,10 +4131,9 @@ REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 
 -- functions/replay/dlq_widen.sql
 
--- queen.dlq_widen: continues a replay plan that has stopped after its canary.
+-- Continues a replay plan that has stopped after its canary.
 --
--- The canary is the first part of a plan, which tests the replay. After the call, the plan replays the remaining
--- messages at the same rate.
+-- The plan replays the remaining messages at the same rate.
 --
 -- Arguments:
 --   plan_id  Id of the replay plan.
@@ -4013,6 +4141,7 @@ REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
 -- Errors: QN020 (no such plan); QN021 (the plan has not stopped after its canary); QN023 (the plan has expired); QN024
 --         (the plan was changed after it was made or approved); QN025 (the plan has more dead letters than its
 --         max_records).
+-- Example: SELECT queen.dlq_widen(plan_id) FROM queen.replay_plans WHERE state = 'canary_done';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_widen(plan_id uuid)
@@ -4027,12 +4156,11 @@ REVOKE ALL ON FUNCTION queen.dlq_widen(uuid) FROM PUBLIC;
 
 -- functions/replay/run_replays.sql
 
--- queen.run_replays: runs the replay plans that have been started.
+-- Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
 --
--- The procedure commits after each batch of messages. The background workers (which need shared_preload_libraries) and
--- the sidecar, queen's HTTP server, call this procedure automatically, so call it in a loop only if neither of them
--- runs. Several sessions can call the procedure at the same time: together they keep to each plan's rate, and no
--- message is replayed twice or lost, even if a call is interrupted.
+-- It commits after each batch. Background workers and the sidecar do the same work, so call it in a loop only if
+-- neither runs. Several sessions can: together they keep to each plan's rate, and no message is replayed twice or lost,
+-- even if a call is interrupted.
 --
 -- Arguments:
 --   max_ms       Return after this many milliseconds, or earlier if no plan is running.
@@ -4043,6 +4171,7 @@ REVOKE ALL ON FUNCTION queen.dlq_widen(uuid) FROM PUBLIC;
 --         more to do}.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
 --         without the right to set queen.tenant).
+-- Example: CALL queen.run_replays(1000);
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
@@ -4058,15 +4187,15 @@ REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
 
 -- functions/traces/delete_traces.sql
 
--- queen.delete_traces: deletes old trace events, which consumers wrote with queen.record_trace.
+-- Deletes trace events that are older than the interval. Returns their number.
 --
 -- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
 -- example from cron.
 --
 -- Arguments:
 --   older_than  Minimum age of the trace events that are deleted.
--- Result: The number of deleted trace events.
 -- Errors: 22023 (older_than is NULL).
+-- Example: SELECT queen.delete_traces(interval '30 days');
 -- Tables: queen.trace, queen.trace_name (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.delete_traces(older_than interval)
@@ -4081,10 +4210,10 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 
 -- functions/traces/record_trace.sql
 
--- queen.record_trace: records a trace event about a message, for example a processing step.
+-- Records a trace event about a message, for example a processing step. Returns the id of the event.
 --
--- A trace event contains the names of queue and partition, and stays stored when they are deleted. The function does
--- not check that the message exists.
+-- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces deletes
+-- it. The call does not check that the message exists.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
@@ -4094,9 +4223,9 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 --   event_type      Kind of the trace event, chosen by the caller. The rules for queue names apply.
 --   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
 --                   queue names apply. Repeated names are stored only once.
--- Result: Id of the trace event.
 -- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
 --         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+-- Example: SELECT queen.record_trace(partition_id, transaction_id, '{"step": "paid"}', trace_names => ARRAY['order-1']) FROM queen.pop('orders', 'billing');
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
 CREATE FUNCTION queen.record_trace(
@@ -4118,7 +4247,7 @@ REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) 
 
 -- functions/traces/trace_names.sql
 
--- queen.trace_names: lists the names of trace events, the most recently used first.
+-- Lists the names of trace events with counts, the most recently used first.
 --
 -- The cost grows with the number of names, and with the number of events that have the returned names.
 --
@@ -4129,6 +4258,7 @@ REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) 
 -- Result: One row for each name, with the number of its trace events, the number of their messages, and the time of the
 --         last event. total is the number of all names, and is the same in each row.
 -- Errors: 22023 (max_rows or skip is negative).
+-- Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();
 -- Tables: queen.trace_name (read).
 -- Locks: None.
 CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
@@ -4143,13 +4273,14 @@ REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
 
 -- functions/traces/traces.sql
 
--- queen.traces: returns the trace events of one message, oldest first.
+-- Returns the trace events of one message, oldest first.
 --
 -- Arguments:
 --   partition_id    Partition of the message, even if it no longer exists.
 --   transaction_id  Transaction id of the message.
 -- Result: One row for each trace event.
 -- Errors: 22023 (an argument is NULL).
+-- Example: SELECT t.* FROM queen.partitions p, queen.traces(p.partition_id, 'order-1') t WHERE p.queue = 'orders';
 -- Tables: queen.trace (read).
 -- Locks: None.
 CREATE FUNCTION queen.traces(partition_id uuid, transaction_id text)
@@ -4164,7 +4295,7 @@ REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
 
 -- functions/traces/traces_by_name.sql
 
--- queen.traces_by_name: returns the trace events with one name, newest first.
+-- Returns the trace events with one name, newest first.
 --
 -- The events can belong to different messages. The order is stable, so you can get the next page with skip.
 --
@@ -4174,6 +4305,7 @@ REVOKE ALL ON FUNCTION queen.traces(uuid, text) FROM PUBLIC;
 --   skip      Skip this many rows first.
 -- Result: One row for each trace event.
 -- Errors: 22023 (name is NULL, or max_rows or skip is negative).
+-- Example: SELECT created_at, queue, transaction_id, event_type, data FROM queen.traces_by_name('order-1');
 -- Tables: queen.trace, queen.trace_name (read).
 -- Locks: None.
 CREATE FUNCTION queen.traces_by_name(name text, max_rows int DEFAULT 100, skip int DEFAULT 0)
@@ -4188,10 +4320,10 @@ REVOKE ALL ON FUNCTION queen.traces_by_name(text, int, int) FROM PUBLIC;
 
 -- functions/maintain/compatibility.sql
 
--- queen.compatibility: returns the earlier release whose behaviour this database has.
+-- Returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
 --
--- Result: '0.0.1', or NULL for the current behaviour.
 -- Errors: None.
+-- Example: SELECT queen.compatibility();
 -- Tables: queen.compatible_release (read).
 -- Locks: None.
 CREATE FUNCTION queen.compatibility()
@@ -4206,13 +4338,14 @@ REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
 
 -- functions/maintain/current_tenant.sql
 
--- queen.current_tenant: returns the tenant of this session.
+-- Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
 --
 -- Sessions see only the queues of their tenant. Use this function instead of current_setting(), because calling it
 -- loads the library, and PostgreSQL checks only then whether the session may set queen.tenant.
 --
 -- Result: The setting queen.tenant, or 00000000-0000-0000-0000-000000000001 if it is empty.
 -- Errors: 22P02 (the setting is not a UUID).
+-- Example: SELECT queen.current_tenant();
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.current_tenant()
@@ -4227,7 +4360,7 @@ REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
 
 -- functions/maintain/decode_segment.sql
 
--- queen.decode_segment: decodes one stored segment (a compressed group of messages), for inspection and repair.
+-- Decodes the bytes of one stored segment. A damaged segment raises an error that names the place of the damage.
 --
 -- The table queen.segment contains the segments. The function checks the format version, the tables and the checksum
 -- before it returns messages. Only queen_admin may call this function, because forged bytes could make it use a lot of
@@ -4238,6 +4371,7 @@ REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
 -- Result: The messages in the segment, in order. If segment is NULL, there are no rows.
 -- Errors: QN011 (damaged segment; the error names the place); QN012 (unknown segment format); 22023 (the uncompressed
 --         size exceeds queen.max_payload_bytes plus 32 MiB, but queen never writes such a segment).
+-- Example: SELECT f.* FROM queen.segment s, queen.decode_segment(s.data) f LIMIT 10;  -- as the owner of the tables
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.decode_segment(segment bytea)
@@ -4252,13 +4386,13 @@ REVOKE ALL ON FUNCTION queen.decode_segment(bytea) FROM PUBLIC;
 
 -- functions/maintain/finish_restore.sql
 
--- queen.finish_restore: accepts the extension's tables as they are, so that background work runs again. Only for superusers.
+-- Lets background work run again after an incomplete restore, or after a logical subscription was dropped.
 --
--- Call it after a restore that has left out tables, or after a logical subscription was dropped. A complete restore needs
--- no call. The function moves each sequence past the stored ids, and forgets which tables were missing. Housekeeping then
--- deletes the rows that refer to missing ones.
+-- It accepts the tables as they are; a complete restore needs no call. It moves each sequence past the stored ids, and
+-- forgets which tables were missing. Housekeeping then deletes the rows that refer to missing ones.
 --
 -- Errors: 55000 (a table is being loaded, or belongs to a logical subscription).
+-- Example: SELECT queen.finish_restore();
 -- Tables: All tables with ids of queues, partitions or groups, queen.dlq_event (read); queen.restored_table (deleted from).
 -- Locks: None.
 CREATE FUNCTION queen.finish_restore()
@@ -4273,15 +4407,16 @@ REVOKE ALL ON FUNCTION queen.finish_restore() FROM PUBLIC;
 
 -- functions/maintain/help.sql
 
--- queen.help: lists the functions and views of the extension by task, or describes one of them.
+-- Lists the functions and views of queen by task, or describes one of them.
 --
--- The texts are the comments of the functions and views, which \df+ and \dv+ also show.
+-- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
 --   name  A function or view, for example push. NULL lists all of them. If there is no function or view with this name,
 --         the result lists those whose comment contains the word.
 -- Result: Lines of text. The description of a function has its arguments, its comment with an example, and the roles
 --         that may call it.
+-- Example: SELECT queen.help('push');
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
 CREATE FUNCTION queen.help(name text DEFAULT NULL)
@@ -4331,23 +4466,17 @@ BEGIN
     END LOOP;
 
     RETURN QUERY
+    -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer'),
+        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer run_timers'),
         (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
-        (3, 'Look at queues and messages',
-            'status queue_status queues partitions partition_list consumer_groups group_partitions group_lag depths messages message '
-            'read search_messages find_messages tail_messages messages_at message_life message_groups find_names rate history'),
-        (4, 'Change queues and consumer groups',
-            'configure drop_queue seek seek_preview pause_group resume_group set_subscription drop_consumer_group'),
-        (5, 'Handle dead letters',
-            'dlq dlq_move_v1 dlq_delete dlq_delete_row dlq_purge dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions '
-            'dlq_repair dlq_discard dlq_events dlq_ancestry actor record_reveal'),
-        (6, 'Replay many dead letters',
-            'dlq_plan dlq_effect dlq_approve dlq_run dlq_plan_status dlq_plan_records dlq_widen dlq_pause_plan dlq_resume_plan dlq_cancel_plan '
-            'replay_plans run_replays'),
+        (3, 'Look at queues and messages', 'status queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at rate'),
+        (4, 'Change queues and consumer groups', 'configure seek seek_preview pause_group resume_group set_subscription drop_consumer_group drop_queue'),
+        (5, 'Handle dead letters', 'dlq dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor dlq_ancestry'),
+        (6, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan run_replays'),
         (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant '
-            'compatibility set_compatibility help')),
+        (8, 'Check and maintain', 'verify maintain run_maintenance maintenance compatibility current_tenant decode_segment help oldest_transaction set_compatibility'),
+        (9, 'For the console', 'find_names group_lag history message_groups message_life queue_status record_counts record_reveal tail_messages')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
@@ -4385,21 +4514,20 @@ REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 
 -- functions/maintain/maintain.sql
 
--- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
+-- Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
 --
--- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
--- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
--- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
--- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
--- all tenants for lost delivery hints.
+-- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
+-- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
+-- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
 --         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
 --         warning.
+-- Example: SELECT queen.maintain();
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
--- Locks: Pushes, pops and acks never wait for the locks of this call.
+-- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open.
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
@@ -4412,12 +4540,13 @@ REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
 
 -- functions/maintain/oldest_transaction.sql
 
--- queen.oldest_transaction: returns how long the transaction has been running that holds the oldest snapshot.
+-- Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
 --
 -- While a transaction holds a snapshot, vacuum cannot remove rows that were deleted since, so queen's tables grow. The
 -- function sees the transactions of all users, which the view pg_stat_activity hides from ordinary logins.
 --
 -- Result: The time since the transaction began. NULL if there is none.
+-- Example: SELECT queen.oldest_transaction();
 -- Locks: None.
 CREATE FUNCTION queen.oldest_transaction()
     RETURNS interval
@@ -4440,20 +4569,19 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 
 -- functions/maintain/run_maintenance.sql
 
--- queen.run_maintenance: applies retention and removes unused rows, in short transactions, but only the work that is
--- necessary now.
+-- Applies retention and removes unused rows, in short transactions. Not allowed inside a transaction block.
 --
--- The background workers (which need shared_preload_libraries) and the sidecar, queen's HTTP server, do the same work
--- automatically. Call the function in a loop only if neither background workers nor a sidecar run. All callers share
--- one schedule: they process all queues and tenants every 30 seconds, or less often if this takes longer than 1.5
--- seconds. The function does nothing if queen.automatic_maintenance is off. To do all work at once, use queen.maintain,
--- which does not remove partitions without messages.
+-- It does only the work that is due. Background workers and the sidecar do the same, so call it in a loop only if
+-- neither runs. All callers share one schedule: they process all queues and tenants every 30 seconds, or less often if
+-- this takes longer than 1.5 seconds. It does nothing if queen.automatic_maintenance is off. Unlike queen.maintain, it
+-- also removes partitions without messages.
 --
 -- Arguments:
 --   max_ms  Return after this many milliseconds, or earlier if there is no more work.
 --   result  Only returns the result; the value that you pass is ignored.
 -- Result: result is {"nextMs": milliseconds until the next work is necessary}. 0 means that there is more work now.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
+-- Example: CALL queen.run_maintenance();
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
 -- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
@@ -4467,14 +4595,29 @@ REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
 
 -- functions/maintain/set_compatibility.sql
 
--- queen.set_compatibility: gives this database the behaviour of release 0.0.1, or the current one.
+-- Gives this database the behaviour of release 0.0.1, or with NULL the current behaviour. Affects all tenants.
 --
--- The choice applies to all tenants, and to all sessions from the commit on. Existing queues keep their options.
+-- It is for programs that were written against 0.0.1. The update from that release calls it for you, and dumps keep the
+-- choice. It applies to all sessions from the commit on. Existing queues keep their options, and options that you pass
+-- always count. With the behaviour of 0.0.1:
+-- - A new queue has parallel none, unless you set queen.default_parallel, and retryBackoff none.
+-- - Setting retentionSeconds or completedRetentionSeconds does not turn on retentionEnabled, also over HTTP. If that is
+--   off, queen.configure sends a NOTICE.
+-- - A partition that retention has emptied stays, with its id and offsets.
+-- - An unknown status of an acknowledgment counts as failed, with a WARNING, instead of raising 22023.
+-- - A replay is a duplicate if the destination has a message with the id `dlq:<id>`, even with dedupWindowSeconds 0.
+-- - The error after maxDeliveries, from which the fingerprint follows, ends with `never settled` instead of
+--   `never acknowledged`.
+-- - queen.messages with `max_rows => NULL` returns 200 messages. For all, pass 2147483647.
+--
+-- With shards, call it on each shard; a router reports the choice of shard 0. On a router, the value default of
+-- queen.default_parallel counts as not set.
 --
 -- Arguments:
 --   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
 -- Result: The same as in queen.compatibility.
 -- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
+-- Example: SELECT queen.set_compatibility(NULL);
 -- Tables: queen.compatible_release (inserted, deleted).
 -- Locks: May wait for another transaction that has called this function.
 CREATE FUNCTION queen.set_compatibility(release text)
@@ -4489,17 +4632,18 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 
 -- functions/maintain/verify.sql
 
--- queen.verify: checks all stored data for damage.
+-- Checks the stored data. Returns one row for each problem, and none if everything is correct.
 --
--- The function decodes every segment (a compressed group of messages). The function reports gaps and overlaps of
--- offsets, cursors (positions of groups) outside of their partition, indexes with missing entries, and messages that
--- pops would not find. It also reports a restore that is not complete. The function changes nothing. Pushes, pops and
--- acks can continue during the call.
+-- It decodes every segment and checks its checksum. It reports gaps and overlaps of offsets, cursors outside of their
+-- partition, indexes with missing entries, messages that pops would not find, columns that were added to queen's
+-- tables, and a restore that is not complete. It changes nothing, and pushes, pops and acks can continue. See
+-- docs/guides/operate.md.
 --
 -- Arguments:
 --   queue  Check only this queue.
--- Result: One row for each problem. No rows if everything is correct. base_offset is the first offset of the affected
---         segment, or NULL if the problem is not in a segment.
+-- Result: One row for each problem, with advice. base_offset is the first offset of the affected segment. It and
+--         partition_id are NULL for a problem that is in no segment or partition.
+-- Example: SELECT * FROM queen.verify('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.verify(queue text DEFAULT NULL)
@@ -4514,7 +4658,7 @@ REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
 
 -- functions/console/dlq_list_json.sql
 
--- queen.dlq_list_json: does the same as queen.dlq_list, but returns one JSON text.
+-- Returns the same as queen.dlq_list, as one JSON text.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -4534,6 +4678,7 @@ REVOKE ALL ON FUNCTION queen.verify(text) FROM PUBLIC;
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
 -- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
 CREATE FUNCTION queen.dlq_list_json(
@@ -4555,13 +4700,13 @@ CREATE FUNCTION queen.dlq_list_json(
     AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
 
 COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
-'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
+'Returns the same as queen.dlq_list, as one JSON text.
 Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
 REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
 
 -- functions/console/dlq_record_json.sql
 
--- queen.dlq_record_json: returns one dead letter as JSON.
+-- Returns one dead letter as JSON, or NULL if it does not exist.
 --
 -- Arguments:
 --   dlq_id         Id of the dead letter.
@@ -4570,6 +4715,7 @@ REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, t
 -- Result: The dead letter, whatever its status is, in the same form as in queen.dlq_list_json. NULL if the dead letter
 --         does not exist.
 -- Errors: 22023 (dlq_id is NULL, or payload_chars is negative).
+-- Example: SELECT queen.dlq_record_json(id)::json ->> 'error' FROM queen.dlq('orders');
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_record_json(dlq_id uuid, redacted boolean DEFAULT false, payload_chars int DEFAULT NULL)
@@ -4584,13 +4730,14 @@ REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
 
 -- functions/console/find_names.sql
 
--- queen.find_names: finds queues, consumer groups and partitions whose names begin with a text.
+-- Finds queues, consumer groups and partitions whose names begin with a text.
 --
 -- Arguments:
 --   prefix    The beginning of the name. Upper and lower case are the same, except for partitions.
 --   max_rows  Return at most this many names of each kind.
 -- Result: {"queues": [name], "groups": [{"queue", "group"}], "partitions": [{"queue", "partition", "partitionId"}]}, sorted by
 --         name.
+-- Example: SELECT queen.find_names('ord');
 -- Tables: queen.queue, queen.subscription, queen.partition (read).
 -- Locks: None.
 CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
@@ -4625,7 +4772,7 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 
 -- functions/console/group_lag.sql
 
--- queen.group_lag: returns how far the consumer groups of a queue are behind.
+-- Returns how far the consumer groups of a queue are behind, and in how many partitions.
 --
 -- The function reads each partition once for all groups.
 --
@@ -4639,6 +4786,7 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 --         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
 --         partitions in which the group is furthest behind, and then those that were written last.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
+-- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
@@ -4654,10 +4802,10 @@ REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
 
 -- functions/console/history.sql
 
--- queen.history: returns how many messages were pushed and processed in the past, and how far consumer groups were behind.
+-- Returns how many messages were pushed and processed in the past, and how far consumer groups were behind, for charts.
 --
--- The history exists for the times in which queen.record_counts was called, which the sidecar, queen's HTTP server, does once
--- a minute. It covers 30 days, the last 2 days in minutes, and the time before in quarters of an hour.
+-- It covers 30 days: the last 2 in minutes, and the time before in quarters of an hour. There is data only for the
+-- times at which queen.record_counts was called. Without a sidecar, call that once a minute, for example with pg_cron.
 --
 -- Arguments:
 --   queue           Return the history of this queue. NULL means all queues together.
@@ -4668,6 +4816,7 @@ REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
 --         most 400 points, oldest first. in and out are messages per second since the previous point, failed is the number of
 --         new dead letters since then. waiting, behind (in seconds) and deadLetters are the values at this time. If there is no
 --         recent earlier point, because nothing was recorded, a point is missing.
+-- Example: SELECT queen.history('orders', 'billing', "from" => now() - interval '1 day');
 -- Tables: queen.count_history, queen.queue, queen.subscription (read).
 -- Locks: None.
 CREATE FUNCTION queen.history(
@@ -4734,19 +4883,20 @@ REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM 
 
 -- functions/console/message_groups.sql
 
--- queen.message_groups: returns the state of each consumer group for one message.
+-- Returns what each consumer group has done with one message: processed, in_progress, waiting, resting, dead_letter or removed.
 --
 -- Arguments:
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
--- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the group
---         has not settled. state is one of:
---           processed    the group has settled the message
---           in_progress  a consumer of the group has a lease on the message until lease_expires_at
---           waiting      the message waits for the group
---           resting      the same, but the group pauses until due_at, because a message has failed
---           dead_letter  the message is a dead letter of the group, and was not replayed
---           removed      retention removed the message before the group had settled it
+-- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the
+--         group has not settled. state is one of:
+--         - processed: the group has settled the message.
+--         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
+--         - waiting: it waits for the group.
+--         - resting: the same, but the group pauses until due_at, because a message has failed.
+--         - dead_letter: it is a dead letter of the group, and was not replayed.
+--         - removed: retention removed it before the group had settled it.
+-- Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
@@ -4791,26 +4941,26 @@ REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 
 -- functions/console/message_life.sql
 
--- queen.message_life: returns what is known about one message: its content, the state of each consumer group, its dead
--- letters, replays and traces.
+-- Returns what is known about one message: content, state of each group, dead letters, replays and traces.
 --
 -- Arguments:
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
 --   redacted      If true, redact the message as queen.messages does.
--- Result: {"address": {"queue", "partition", "partitionId", "offset"}, "message", "firstOffset", "lastOffset", "groups",
---         "deadLetters", "events", "copies", "traces"}. NULL if there is neither a message nor a dead letter.
---         message: null if retention has removed the message. payloadText has at most the first 256000 characters of the
---         payload; payloadBytes is the length of the whole payload.
---         problem: {"code", "error"} if the message is damaged, otherwise null.
---         firstOffset and lastOffset: the stored messages of the partition, or null if the queue was dropped.
---         groups: {"group", "state", "position", "leaseExpiresAt", "dueAt"} for each group that reads the partition, as in
---         queen.message_groups. position is the offset of the first message that the group has not settled.
---         events: entries of the audit log about the dead letters and their replay plans, oldest first.
---         copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the group of
---         the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has failed again
---         remains failed_again after its own replay.
+-- Result: {"address": {"queue", "partition", "partitionId", "offset"}, "message", "firstOffset", "lastOffset",
+--         "groups", "deadLetters", "events", "copies", "traces"}. NULL if there is neither a message nor a dead letter.
+--         - message: null if retention has removed the message. payloadText has at most the first 256000 characters of
+--           the payload; payloadBytes is the length of the whole payload.
+--         - problem: {"code", "error"} if the message is damaged, otherwise null.
+--         - firstOffset, lastOffset: the stored messages of the partition, or null if the queue was dropped.
+--         - groups: {"group", "state", "position", "leaseExpiresAt", "dueAt"} for each group that reads the partition,
+--           as in queen.message_groups. position is the offset of the first message that the group has not settled.
+--         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
+--         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
+--           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has
+--           failed again remains failed_again after its own replay.
 -- Errors: None.
+-- Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.replay_item, queen.trace
 --         (read).
@@ -4938,7 +5088,7 @@ REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 
 -- functions/console/queue_status.sql
 
--- queen.queue_status: returns the consumer groups of a queue, and how far one of them is behind in the partitions.
+-- Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
 --
 -- The cost grows with the number of partitions and groups: about a second for 100,000 partitions.
 --
@@ -4951,14 +5101,15 @@ REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 --   max_rows        List at most this many partitions.
 --   band            List only partitions that distribution counts at this place, from 0. The order is then always lag.
 -- Result: {"queue", "group", "total", "next", "distribution", "partitions", "groups", "options"}.
---         total: the number of partitions of the queue.
---         next: the value of after for the next page. null if there is none, or with sort => 'lag'.
---         distribution: how many of the partitions that the group reads are caught up, less than 1 second behind, 10 seconds,
---         1 minute, 10 minutes, 1 hour, and longer.
---         partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters", "lastMessageAt"}.
---         groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy", "pausedAt",
---         "pausedReason"}, those that are furthest behind first.
+--         - total: the number of partitions of the queue.
+--         - next: the value of after for the next page. null if there is none, or if sort is lag.
+--         - distribution: the group's partitions by lag, as in queen.group_lag.
+--         - partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters",
+--           "lastMessageAt"}.
+--         - groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy",
+--           "pausedAt", "pausedReason"}, those that are furthest behind first.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
+-- Example: SELECT queen.queue_status('orders') -> 'distribution';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
 --         queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
@@ -5043,8 +5194,7 @@ REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int
 
 -- functions/console/record_counts.sql
 
--- queen.record_counts: records the message counts of all consumer groups, for queen.history. The sidecar, queen's HTTP server,
--- calls this function once a minute.
+-- Records the message counts of all consumer groups, for queen.history. The sidecar calls it once a minute.
 --
 -- The function keeps one row a minute for 2 days, and one row for each quarter of an hour for 30 days. It does nothing if there
 -- is a row for this minute, or if another session is recording. If recording takes longer than 6 seconds, the function pauses
@@ -5052,6 +5202,7 @@ REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int
 --
 -- Arguments:
 --   all_tenants  If true, record the counts of all tenants instead of the current one.
+-- Example: SELECT queen.record_counts();
 -- Tables: Those of queen.depths; queen.dlq_tally (read); queen.count_history (written).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.record_counts(all_tenants boolean DEFAULT false)
@@ -5132,13 +5283,13 @@ END
 $$;
 
 COMMENT ON FUNCTION queen.record_counts(boolean) IS
-'Records the message counts of all consumer groups, for queen.history. The HTTP server calls it once a minute.
+'Records the message counts of all consumer groups, for queen.history. The sidecar calls it once a minute.
 Example: SELECT queen.record_counts();';
 REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
 
 -- functions/console/record_reveal.sql
 
--- queen.record_reveal: records in the audit log that a person reads a message that is otherwise shown redacted.
+-- Records in the audit log that a person reads a message that is otherwise shown redacted. Does not return the message.
 --
 -- The console and other programs for operators call this function before they show the whole message. The function does not
 -- return the message.
@@ -5147,6 +5298,7 @@ REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
 -- Result: true if the partition exists.
+-- Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
 -- Locks: None.
 CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
@@ -5171,7 +5323,7 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 
 -- functions/console/tail_messages.sql
 
--- queen.tail_messages: returns the messages that were committed since the last call, without consuming them.
+-- Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
 --
 -- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
 -- between two calls.
@@ -5186,6 +5338,7 @@ REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 --         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
 --         messages are returned only after its end.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
+-- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment (read).
 -- Locks: None.
 CREATE FUNCTION queen.tail_messages(
@@ -5205,8 +5358,7 @@ REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
 
 -- functions/sidecar/ack_batch_json.sql
 
--- queen.ack_batch_json: does the same as queen.ack_batch, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
+-- ack_batch with JSON text as argument and result, for the sidecar.
 --
 -- Arguments:
 --   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
@@ -5215,6 +5367,7 @@ REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
 --         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
 --         number of skipped messages.
 -- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
+-- Example: SELECT queen.ack_batch_json('[]', 'billing');
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The same as in queen.ack_batch.
 CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
@@ -5223,18 +5376,17 @@ CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
     AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
 
 COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
-'ack_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+'ack_batch with JSON text as argument and result, for the sidecar.
 Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 
 -- functions/sidecar/ack_many_json.sql
 
--- queen.ack_many_json: applies the acknowledgments of several HTTP requests in one call. Made for the sidecar, queen's
--- HTTP server.
+-- Applies the acknowledgments of several HTTP requests in one call, for the sidecar.
 --
--- With this function, many clients of the sidecar share one commit. The requests are applied in order, each like a call
--- of queen.ack_batch_json. A failed message affects only messages of its own request. An SQL error undoes all requests,
--- so the sidecar then sends each request separately.
+-- So many clients share one commit. The requests are applied in order, each like a call of queen.ack_batch_json. A
+-- failed message affects only messages of its own request. An SQL error undoes all requests, and the sidecar then sends
+-- each one separately.
 --
 -- Arguments:
 --   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
@@ -5242,6 +5394,7 @@ REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 --             null acknowledgments are an empty list.
 -- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
 -- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
+-- Example: SELECT queen.ack_many_json('[{"consumerGroup": "billing", "acknowledgments": []}]');
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
 --        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
@@ -5252,14 +5405,16 @@ CREATE FUNCTION queen.ack_many_json(requests text)
     AS 'MODULE_PATHNAME', 'queen_ack_many_json';
 
 COMMENT ON FUNCTION queen.ack_many_json(text) IS
-'Applies the acknowledgments of several HTTP requests in one call, for the sidecar (queen''s HTTP server).
+'Applies the acknowledgments of several HTTP requests in one call, for the sidecar.
 Example: SELECT queen.ack_many_json(''[{"consumerGroup": "billing", "acknowledgments": []}]'');';
 REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
 
 -- functions/sidecar/configure_json.sql
 
--- queen.configure_json: does the same as queen.configure, but takes and returns JSON text, and uses the defaults of the
--- Queen MQ API. For the sidecar, queen's HTTP server.
+-- configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar.
+--
+-- With these defaults, all partitions are ordered, and a failed message comes again without a pause. They apply to
+-- every queue that a function for the sidecar creates.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
@@ -5267,6 +5422,7 @@ REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
 --   mode     merge or replace.
 -- Result: All options of the queue with their values, as one JSON object.
 -- Errors: The same as in queen.configure.
+-- Example: SELECT queen.configure_json('orders', '{"leaseTime": 120}');
 -- Tables: The same as in queen.configure.
 -- Locks: The same as in queen.configure.
 CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT 'merge')
@@ -5275,14 +5431,13 @@ CREATE FUNCTION queen.configure_json(queue text, options text, mode text DEFAULT
     AS 'MODULE_PATHNAME', 'queen_configure_json';
 
 COMMENT ON FUNCTION queen.configure_json(text, text, text) IS
-'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar (queen''s HTTP server).
+'configure with JSON text as argument and result, and with the defaults of the Queen MQ API, for the sidecar.
 Example: SELECT queen.configure_json(''orders'', ''{"leaseTime": 120}'');';
 REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
 
 -- functions/sidecar/due_json.sql
 
--- queen.due_json: returns for many consumer groups when their next pop may find a message. Made for the sidecar,
--- queen's HTTP server.
+-- Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
 --
 -- Some messages become available only because time passes, for example when a lease expires, and queen.wait_changes
 -- does not report them, because it reports only commits. The function reserves no messages, so another consumer may
@@ -5297,6 +5452,7 @@ REVOKE ALL ON FUNCTION queen.configure_json(text, text, text) FROM PUBLIC;
 --         commit, or that the partition does not exist. If the queue or the group does not exist, the result is 0,
 --         because the next pop creates it.
 -- Errors: 22023 (watches is NULL or not such an array).
+-- Example: SELECT queen.due_json('[["orders", "billing"], ["orders", "billing", "eu"]]');
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
 --         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
@@ -5312,7 +5468,7 @@ REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
 
 -- functions/sidecar/pop_json.sql
 
--- queen.pop_json: does the same as queen.pop, but returns JSON text. Made for the sidecar, queen's HTTP server.
+-- pop with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   queue              The same as in queen.pop.
@@ -5338,6 +5494,7 @@ REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
 --         not subscribed yet, because the partition does not exist, or because another transaction is creating the
 --         queue or subscribing the group.
 -- Errors: The same as in queen.pop.
+-- Example: SELECT queen.pop_json('orders', 'billing', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_json(
@@ -5358,14 +5515,13 @@ CREATE FUNCTION queen.pop_json(
     AS 'MODULE_PATHNAME', 'queen_pop_json';
 
 COMMENT ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) IS
-'pop with the result as JSON text, for the sidecar (queen''s HTTP server).
+'pop with the result as JSON text, for the sidecar.
 Example: SELECT queen.pop_json(''orders'', ''billing'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
 
 -- functions/sidecar/pop_matching_json.sql
 
--- queen.pop_matching_json: does the same as queen.pop_matching, but returns JSON text. Made for the sidecar, queen's
--- HTTP server.
+-- pop_matching with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   namespace          The same as in queen.pop_matching.
@@ -5381,6 +5537,7 @@ REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, 
 --   max_bytes          The same as in queen.pop_json.
 -- Result: The same as in queen.pop_json. subscribed is false if the group is not subscribed to any matching queue yet.
 -- Errors: The same as in queen.pop_matching.
+-- Example: SELECT queen.pop_matching_json(namespace => 'shop', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_matching_json(
@@ -5401,14 +5558,13 @@ CREATE FUNCTION queen.pop_matching_json(
     AS 'MODULE_PATHNAME', 'queen_pop_matching_json';
 
 COMMENT ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) IS
-'pop_matching with the result as JSON text, for the sidecar (queen''s HTTP server).
+'pop_matching with the result as JSON text, for the sidecar.
 Example: SELECT queen.pop_matching_json(namespace => ''shop'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
 
 -- functions/sidecar/push_batch_json.sql
 
--- queen.push_batch_json: does the same as queen.push_batch, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
+-- push_batch with JSON text as argument and result, for the sidecar.
 --
 -- Arguments:
 --   items  The same as in queen.push_batch, with the additional key producer, a string or null: the name of the client
@@ -5416,6 +5572,7 @@ REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, 
 --          producer.
 -- Result: A JSON array with one object for each item: messageId, offset and, for a duplicate, duplicate true.
 -- Errors: The same as in queen.push_batch; QN008 also if producer is not a string or has control characters.
+-- Example: SELECT queen.push_batch_json('[{"queue": "orders", "payload": {"id": 1}}]');
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 CREATE FUNCTION queen.push_batch_json(items text)
@@ -5424,14 +5581,13 @@ CREATE FUNCTION queen.push_batch_json(items text)
     AS 'MODULE_PATHNAME', 'queen_push_batch_json';
 
 COMMENT ON FUNCTION queen.push_batch_json(text) IS
-'push_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+'push_batch with JSON text as argument and result, for the sidecar.
 Example: SELECT queen.push_batch_json(''[{"queue": "orders", "payload": {"id": 1}}]'');';
 REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
 
 -- functions/sidecar/renew_lease_json.sql
 
--- queen.renew_lease_json: does the same as queen.renew_lease, but returns JSON text. Made for the sidecar, queen's HTTP
--- server.
+-- renew_lease with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   lease_id  The same as in queen.renew_lease.
@@ -5440,6 +5596,7 @@ REVOKE ALL ON FUNCTION queen.push_batch_json(text) FROM PUBLIC;
 --         newExpiresAt, expiresAt and lease_expires_at all contain the new end of the lease, or null if it has ended or
 --         expired.
 -- Errors: The same as in queen.renew_lease.
+-- Example: SELECT queen.renew_lease_json(gen_random_uuid());
 -- Tables: The same as in queen.renew_lease.
 -- Locks: The same as in queen.renew_lease.
 CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
@@ -5448,14 +5605,13 @@ CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
     AS 'MODULE_PATHNAME', 'queen_renew_lease_json';
 
 COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
-'renew_lease with the result as JSON text, for the sidecar (queen''s HTTP server).
+'renew_lease with the result as JSON text, for the sidecar.
 Example: SELECT queen.renew_lease_json(gen_random_uuid());';
 REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
 
 -- functions/sidecar/timers_json.sql
 
--- queen.timers_json: schedules and cancels messages, with JSON text as argument and result. For the sidecar, queen's HTTP
--- server.
+-- Schedules and cancels messages, with JSON text as argument and result, for the sidecar.
 --
 -- In SQL, use the argument delay of queen.push, and queen.cancel_timer.
 --
@@ -5470,6 +5626,7 @@ REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
 -- Errors: QN029 (an operation is invalid); QN030 (delayMs is more than queen.timer_horizon_days); QN003 (a payload has
 --         more than 1 MiB); QN009, QN010 (the queue is encrypted and there is no valid encryption key). After an error,
 --         nothing has changed.
+-- Example: SELECT queen.timers_json('[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]');
 -- Tables: queen.timer (written, deleted from); queen.queue (read).
 -- Locks: The rows of the timers, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
@@ -5478,14 +5635,13 @@ CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
     AS 'MODULE_PATHNAME', 'queen_timers_json';
 
 COMMENT ON FUNCTION queen.timers_json(text, text) IS
-'Schedules and cancels messages, with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+'Schedules and cancels messages, with JSON text as argument and result, for the sidecar.
 Example: SELECT queen.timers_json(''[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]'');';
 REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
 
 -- functions/sidecar/transaction_json.sql
 
--- queen.transaction_json: does the same as queen.transaction, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
+-- transaction with JSON text as argument and result, for the sidecar.
 --
 -- The caller needs only the role queen_sidecar, because the sidecar has checked the rights of its client.
 --
@@ -5499,6 +5655,7 @@ REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
 -- Result: The same as in queen.transaction, as JSON text.
 -- Errors: QN008 (the Queen MQ API does not allow these operations; or producer has control characters); QN029 (invalid
 --         timers).
+-- Example: SELECT queen.transaction_json('[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]', 'ada');
 -- Tables: The same as in queen.transaction.
 -- Locks: The same as in queen.transaction.
 CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
@@ -5507,21 +5664,22 @@ CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NU
     AS 'MODULE_PATHNAME', 'queen_transaction_json';
 
 COMMENT ON FUNCTION queen.transaction_json(text, text) IS
-'transaction with JSON text as argument and result, for the sidecar (queen''s HTTP server).
+'transaction with JSON text as argument and result, for the sidecar.
 Example: SELECT queen.transaction_json(''[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]'', ''ada'');';
 REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 
 -- functions/sidecar/wait_changes.sql
 
--- queen.wait_changes: sleeps until a commit has changed any queue. Made for the sidecar, queen's HTTP server.
+-- Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
+-- Not allowed inside a transaction block.
 --
--- The sidecar calls the procedure in a loop to learn when its waiting pops may find messages. To miss no commit, each
--- call passes the position that the previous call has returned. The procedure reports pushes, released leases and
--- seeks. The procedure does not report messages that become available because time passes (queen.due_json does), nor
--- transactions that COMMIT PREPARED commits. Unlike a function, a procedure holds no snapshot while it sleeps.
+-- The sidecar calls it in a loop, and so needs one connection for all waiting pops. To miss no commit, call it before
+-- you pop, and pass on the position that it returns. It reports pushes, released leases, seeks, new and dropped groups,
+-- and changed options. It does not report messages that become available because time passes (queen.due_json does), nor
+-- COMMIT PREPARED. It holds no snapshot while it sleeps.
 --
--- queen keeps the last 8192 changes in shared memory, which needs the library in shared_preload_libraries. Without the
--- library, a call sleeps at most 50 ms and then reports that all queues may have changed.
+-- queen keeps the last 8192 changes in shared memory. If the library is not preloaded, a call sleeps at most 50 ms and
+-- then reports that all queues may have changed.
 --
 -- Arguments:
 --   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
@@ -5533,6 +5691,7 @@ REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 --         The list is empty after the timeout. all is true if any queue may have changed, because since is too old or
 --         from before a restart of PostgreSQL, or because a queue was dropped.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
+-- Example: CALL queen.wait_changes(NULL, 5000);
 -- Tables: queen.queue (read).
 -- Locks: None.
 CREATE PROCEDURE queen.wait_changes(
@@ -5551,13 +5710,13 @@ REVOKE ALL ON PROCEDURE queen.wait_changes(text, int, text) FROM PUBLIC;
 
 -- functions/internal/added_columns.sql
 
--- queen.added_columns: reports the columns that an administrator has added to the tables of the extension. Internal:
--- queen.verify and queen.status call this function.
+-- Part of verify and status: reports the columns that an administrator has added to the tables of the extension.
 --
 -- A dump contains the values of such a column, but not its definition, so the restore fails to load the table. The
 -- library reads columns by position, and an added column takes the position that a later version may need.
 --
 -- Result: One row for each column. problem ends with the statement that removes it.
+-- Example: SELECT * FROM queen.added_columns();
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
 CREATE FUNCTION queen.added_columns()
@@ -5572,9 +5731,10 @@ REVOKE ALL ON FUNCTION queen.added_columns() FROM PUBLIC;
 
 -- functions/internal/background_problems.sql
 
--- queen.background_problems: returns what keeps background work from running. Internal: queen.status calls this function.
+-- Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
 --
 -- Result: One row for each problem. kind is held_back or no_worker_slot, and problem gives the cause and the remedy.
+-- Example: SELECT * FROM queen.background_problems();
 -- Tables: Those of queen.hold_reason.
 -- Locks: None.
 CREATE FUNCTION queen.background_problems()
@@ -5589,10 +5749,10 @@ REVOKE ALL ON FUNCTION queen.background_problems() FROM PUBLIC;
 
 -- functions/internal/begin_background_work.sql
 
--- queen.begin_background_work: returns whether background work may run in this transaction. Internal: queen.record_counts
--- calls this function.
+-- Part of record_counts: returns whether background work may run in this transaction.
 --
 -- Result: false during a restore, and on a logical subscriber.
+-- Example: SELECT queen.begin_background_work();
 -- Tables: Those of queen.hold_reason.
 -- Locks: After true, a restore waits until the transaction ends.
 CREATE FUNCTION queen.begin_background_work()
@@ -5607,12 +5767,12 @@ REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
 
 -- functions/internal/compatibility_changed.sql
 
--- queen.compatibility_changed: makes all sessions read queen.compatible_release again after the commit. Internal: only
--- the trigger of that table calls this function.
+-- Part of the table compatible_release: tells all sessions that it has changed.
 --
 -- The trigger also fires for a row that a restore or logical replication brings.
 --
 -- Errors: None.
+-- Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.compatibility_changed()
@@ -5631,7 +5791,7 @@ ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed
 
 -- functions/internal/depth.sql
 
--- queen.depth: counts the messages of a queue by state. The views queues and consumer_groups use this function.
+-- Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
 --
 -- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
 -- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
@@ -5642,6 +5802,7 @@ ALTER TABLE queen.compatible_release ENABLE ALWAYS TRIGGER compatibility_changed
 --           uses the slowest named group. If no named group reads the partition, the function uses __QUEUE_MODE__, the
 --           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
 -- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
+-- Example: SELECT pending FROM queen.depth(1, NULL);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
@@ -5658,13 +5819,13 @@ REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
 
 -- functions/internal/dlq_event_refuse.sql
 
--- queen.dlq_event_refuse: refuses to change or delete entries of the audit log. Internal: only the trigger of table
--- queen.dlq_event calls this function.
+-- Part of the table dlq_event: refuses to change or delete entries of the audit log.
 --
 -- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
 -- Only a superuser can drop the trigger.
 --
 -- Errors: The function always raises 42501.
+-- Example: DELETE FROM queen.dlq_event;  -- is refused
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_event_refuse()
@@ -5688,8 +5849,7 @@ ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
 
 -- functions/internal/dlq_overtaken.sql
 
--- queen.dlq_overtaken: part of other functions. Returns the dead letters whose consumer group has already processed later
--- messages of the same partition, so that a replay breaks the order of the partition.
+-- Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
 --
 -- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
 -- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
@@ -5698,6 +5858,7 @@ ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
 -- Arguments:
 --   ids  Ids of dead letters.
 -- Result: The id of each of these dead letters that has later messages, and their number.
+-- Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;
 -- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
 --         partitions, once.
 -- Locks: None.
@@ -5738,13 +5899,14 @@ REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;
 
 -- functions/internal/dlq_payload.sql
 
--- queen.dlq_payload: returns the decrypted payload of a dead letter. Internal: no role may call this function.
+-- Part of other functions: returns the decrypted payload of a dead letter.
 --
 -- Arguments:
 --   payload       The payload as the dead letter stores it.
 --   is_encrypted  Whether the stored bytes are encrypted.
 -- Result: payload_text is the payload, or the stored text if it cannot be decrypted. payload_json is the payload as
 --         jsonb, or NULL if the payload cannot be decrypted or jsonb cannot represent it.
+-- Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_payload(payload bytea, is_encrypted boolean, OUT payload_text text, OUT payload_json jsonb)
@@ -5758,7 +5920,7 @@ REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 
 -- functions/internal/dlq_select.sql
 
--- queen.dlq_select: returns the pending dead letters that a plan or a discard covers. Internal: no role may call it.
+-- Part of other functions: returns the pending dead letters that match a filter.
 --
 -- Arguments:
 --   of_tenant    Tenant of the dead letters.
@@ -5771,6 +5933,7 @@ REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
+-- Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, '{"queue": "orders"}', 100);
 -- Tables: queen.dlq_tally, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
@@ -5853,7 +6016,7 @@ REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
 
 -- functions/internal/dlq_selected.sql
 
--- queen.dlq_selected: returns the ids of the pending dead letters that a replay plan would contain.
+-- Part of dlq_effect: returns the ids of the pending dead letters that a replay plan would contain.
 --
 -- Arguments:
 --   ids          The dead letters with these ids, as in queen.dlq_plan.
@@ -5861,6 +6024,7 @@ REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;
 --   max_records  Return at most this many ids.
 -- Result: The ids.
 -- Errors: 22023 (both or neither of ids and filter; invalid filter).
+-- Example: SELECT queen.dlq_selected(NULL, '{"queue": "orders"}', 100);
 -- Tables: queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_selected(ids uuid[], filter jsonb, max_records int)
@@ -5878,13 +6042,13 @@ REVOKE ALL ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) FROM PUBLIC;
 
 -- functions/internal/hold_reason.sql
 
--- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
--- src/tables/hold.rs calls this function.
+-- Part of background work: looks for signs of a restore or of a logical subscription.
 --
 -- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
 --
 -- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
 --         loaded yet) or sequence (subject is one that is behind the stored ids).
+-- Example: SELECT * FROM queen.hold_reason();
 -- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
 --         queen.parallel_cursor, queen.delivery (read).
 -- Locks: None.
@@ -5954,13 +6118,13 @@ REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
 
 -- functions/internal/note_restore.sql
 
--- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
--- function.
+-- Part of the extension's tables: records which of them a restore has loaded. A trigger function, not to be called.
 --
 -- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
 -- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
 -- deleted first.
 --
+-- Example: SELECT name FROM queen.restored_table;
 -- Tables: queen.restored_table (written, deleted from).
 -- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
 CREATE FUNCTION queen.note_restore()
@@ -6023,8 +6187,7 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STAT
 
 -- functions/internal/offset_before.sql
 
--- queen.offset_before: returns the offset of the last message in a partition that was stored before a given time. The
--- views use this function.
+-- Part of the views: returns the offset of the last message of a partition that was stored before a given time.
 --
 -- The views call the function for consumer groups that have not popped from the partition yet. The function uses binary
 -- search, because storage times rise with the offsets. With a subquery instead of a function, the planner would expect
@@ -6036,6 +6199,7 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.version_history FOR EACH STAT
 --   high      Offset of a later message that was stored at or after start_at.
 --   start_at  The given time.
 -- Result: The offset of this message, or low if the partition belongs to another tenant.
+-- Example: SELECT queen.offset_before(1, -1, 100, now());
 -- Tables: queen.segment, queen.partition, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
@@ -6073,13 +6237,13 @@ REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) 
 
 -- functions/internal/refuse_truncate.sql
 
--- queen.refuse_truncate: refuses TRUNCATE of the extension's tables. Internal: only triggers of the extension's tables
--- call this function.
+-- Part of the extension's tables: refuses TRUNCATE, because consumer groups would skip new messages afterwards.
 --
 -- After a TRUNCATE, the offsets of new messages would start at 0 again. Consumer groups would skip the new messages,
 -- because the cursors (positions) of the groups are already at higher offsets.
 --
 -- Errors: The function always raises 0A000.
+-- Example: TRUNCATE queen.segment;  -- is refused
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.refuse_truncate()
@@ -6115,8 +6279,7 @@ END $$;
 
 -- functions/internal/replay_canary.sql
 
--- queen.replay_canary: returns the outcomes of a replay plan's canary, which are its first messages. Internal: no role
--- may call this function.
+-- Part of other functions: returns the outcomes of the first messages of a replay plan.
 --
 -- The function reports what the consumer group of each dead letter has done with the replayed message. A message that
 -- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed.
@@ -6126,6 +6289,7 @@ END $$;
 --   size  Number of messages in the canary.
 -- Result: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain", "settled",
 --         "stillPending"}; the sum of replayed and duplicate is the sum of failedAgain, settled and stillPending.
+-- Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;
 -- Tables: queen.replay_item, queen.dead_letter_record, queen.partition, queen.cursor and others (read).
 -- Locks: None.
 CREATE FUNCTION queen.replay_canary(id uuid, size int)
@@ -6174,14 +6338,14 @@ REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
 
 -- functions/internal/replay_digest.sql
 
--- queen.replay_digest: returns a hash of everything that a replay plan decides. Internal: no role may call this
--- function.
+-- Part of other functions: returns a hash of everything that a replay plan decides.
 --
 -- Arguments:
 --   plan  The row of the replay plan.
 --   ids   The ids of the plan's dead letters, in order.
 -- Result: A SHA-256 hash of the plan's settings and dead letters. The hash shows whether the plan was changed after its
 --         approval.
+-- Example: SELECT queen.replay_digest(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
@@ -6206,14 +6370,14 @@ REVOKE ALL ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) FROM PUBLI
 
 -- functions/internal/replay_failed_again.sql
 
--- queen.replay_failed_again: records in replay plans that a replayed message has failed again, when the new dead letter
--- is deleted. Internal: only a trigger of queen.dead_letter_record calls this function.
+-- Part of queen.dead_letter_record: records in replay plans that a replayed message has failed again. Only a trigger calls it.
 --
 -- If a replayed message fails again, its new dead letter shows the failure. Before the dead letter of a replayed
 -- message is deleted or moved, the function stores the failure in the replay plans that have replayed the message.
 -- Without this, a plan could treat its canary as successful after a cleanup. The function finds the replay plans in the
 -- audit log.
 --
+-- Example: SELECT failed_again FROM queen.replay_item;
 -- Tables: queen.dlq_event (read), queen.replay_item (updated).
 -- Locks: The items of the plans, until the transaction ends.
 CREATE FUNCTION queen.replay_failed_again()
@@ -6245,8 +6409,7 @@ CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_reco
 
 -- functions/internal/verify_tables.sql
 
--- queen.verify_tables: compares the tables with their indexes and with each other. Internal: queen.verify calls this
--- function last.
+-- Part of verify: compares the tables with their indexes and with each other.
 --
 -- An index may be damaged, so the queries read the tables without indexes, except where they compare an index with its
 -- table. All queries see the same snapshot, so concurrent pushes, pops and acks cause no false reports.
@@ -6255,6 +6418,7 @@ CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_reco
 --   of_tenant  Check only queues of this tenant. Indexes are always checked completely.
 --   of_queue   Check only this queue.
 -- Result: The same as in queen.verify.
+-- Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);
 -- Tables: All tables of schema queen (read).
 -- Locks: None.
 CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)

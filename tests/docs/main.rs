@@ -7,6 +7,8 @@
 //! - A block must not fail, unless the `text` block after it contains an `ERROR`.
 //! - A `text` block directly after a block is its expected output. Only words are compared, not the layout of tables.
 //!   UUIDs and times are masked.
+//!
+//! `sessions/` has longer examples in the same form, which are only tests.
 
 mod examples;
 mod links;
@@ -25,7 +27,7 @@ fn main() {
     let mut trials = Vec::new();
     for document in links::markdown_files(&root) {
         let name = name_of(&document);
-        if name == "README.md" || name.starts_with("docs/") {
+        if name == "README.md" || name.starts_with("docs/") || name.starts_with("tests/docs/") {
             let document = document.clone();
             trials.push(Trial::test(name.clone(), move || run(&name, &document)));
         }

@@ -1,4 +1,4 @@
-//! A login without any of queen's roles reads a view with the grants that `docs/reference/sql.md` lists.
+//! A login without any of queen's roles reads a view with the grants that `docs/reference/options.md` lists.
 
 use crate::{database, rows};
 use queen_tests::shared_cluster;

@@ -80,27 +80,33 @@ async fn the_objects_of_the_extension_are_those_in_surface_txt() {
 }
 
 #[test]
-fn docs_sql_md_lists_the_functions_of_each_role() {
+fn the_sql_reference_has_each_granted_function_and_view_with_its_roles() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let surface = fs::read_to_string(folder.join("security/surface.txt")).expect("surface.txt");
-    let document = fs::read_to_string(folder.join("../docs/reference/sql.md")).expect("docs/reference/sql.md");
-    let headings: Vec<&str> =
-        document.lines().filter_map(|line| line.strip_prefix("### ")).flat_map(|names| names.split(", ")).collect();
-    let (_, section) = document.split_once("\n## Roles\n").expect("a section about roles");
-    // The row of `queen_sidecar` lists only some of its functions by name.
-    for role in ["queen_producer", "queen_consumer", "queen_viewer", "queen_operator", "queen_admin"] {
-        let is_about_role = |line: &&str| {
-            let subject = line.strip_prefix("| ").and_then(|row| row.split(" | ").next());
-            line.starts_with("Every role") || subject.is_some_and(|subject| subject.contains(&format!("`{role}`")))
+    let page = fs::read_to_string(folder.join("../docs/reference/sql.md")).expect("docs/reference/sql.md");
+    let objects =
+        surface.lines().filter(|line| ["function ", "procedure ", "view "].iter().any(|k| line.starts_with(k)));
+    for (object, granted) in objects.filter_map(|line| line.rsplit_once(" TO ")) {
+        let name = object.split([' ', '.', '(']).nth(2).expect("a name");
+        let listed = match page.split_once(&format!("\n### {name}\n")) {
+            Some((_, section)) => section.lines().find(|line| line.starts_with("**Roles:**")),
+            // An internal function has only a row, whose last cell has the roles.
+            None => page.lines().find(|line| line.starts_with(&format!("| `{name}` | Part of "))),
         };
-        let listed: String = section.lines().take_while(|line| !line.starts_with('#')).filter(is_about_role).collect();
-        for line in surface.lines().filter(|line| line.starts_with("function ") || line.starts_with("procedure ")) {
-            let name = line.split([' ', '.', '(']).nth(2).expect("a name");
-            let is_granted = line.rsplit_once(" TO ").is_some_and(|(_, roles)| roles.split(' ').any(|one| one == role));
-            if is_granted && headings.contains(&name) {
-                assert!(listed.contains(&format!("`{name}`")), "{role} may call {name}");
-            }
-        }
+        let listed = listed.unwrap_or_else(|| panic!("the reference lacks {name}"));
+        let mut listed: Vec<&str> = listed.split('`').filter(|word| word.starts_with("queen_")).collect();
+        listed.sort_unstable();
+        assert_eq!(listed.join(" "), granted, "{name}");
+    }
+}
+
+#[test]
+fn the_page_of_options_has_each_setting() {
+    let page = include_str!("../../docs/reference/options.md");
+    let settings =
+        include_str!("surface.txt").lines().filter(|l| l.starts_with("setting ") || l.starts_with("secret "));
+    for name in settings.filter_map(|line| line.split(' ').nth(1)) {
+        assert!(page.contains(&format!("\n| `{name}` |")), "{name}");
     }
 }
 

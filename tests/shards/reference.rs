@@ -1,4 +1,4 @@
-//! Runs the examples of `docs/reference/sql.md` through a router.
+//! Runs the examples of `tests/docs/sessions/sql.md` through a router.
 
 #[path = "../docs/markdown.rs"]
 mod markdown;
@@ -19,7 +19,7 @@ async fn examples_of_the_reference_have_the_same_results() {
     let setup =
         Setup::of((0..4).map(|_| queen_tests::Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER])).collect());
     setup.router.psql(DATABASE, &format!("SELECT queen.place(q, 2) FROM unnest('{TOGETHER}'::text[]) q"));
-    let examples: Vec<_> = blocks(include_str!("../../docs/reference/sql.md"))
+    let examples: Vec<_> = blocks(include_str!("../docs/sessions/sql.md"))
         .into_iter()
         .filter(|block| matches!(block.language, Language::Sql))
         .collect();
@@ -40,9 +40,9 @@ async fn examples_of_the_reference_have_the_same_results() {
         }
         match &example.expected {
             Some(expected) => {
-                assert_eq!(words(output), words(expected), "docs/reference/sql.md:{}\n{output}", example.line)
+                assert_eq!(words(output), words(expected), "tests/docs/sessions/sql.md:{}\n{output}", example.line)
             }
-            None => assert!(!output.contains("ERROR:"), "docs/reference/sql.md:{}\n{output}", example.line),
+            None => assert!(!output.contains("ERROR:"), "tests/docs/sessions/sql.md:{}\n{output}", example.line),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo xtask schema                           print the install script
-//! cargo xtask schema --write | --check         write it to sql/full/, or check that it and the released ones are right
+//! cargo xtask schema --write | --check         write it to sql/full/ and the reference to docs/, or check them
 //! cargo xtask layers                           check which module uses which, see layers.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/
@@ -17,6 +17,7 @@ mod layers;
 mod licences;
 mod package;
 mod postgres;
+mod reference;
 mod released;
 mod rust_paths;
 mod schema;
@@ -54,8 +55,8 @@ fn run() -> Result<()> {
     let root = root();
     match args.as_slice() {
         ["schema"] => print!("{}", schema::assemble(&root.join("sql"))?),
-        ["schema", "--write"] => schema::write(&root.join("sql")).and_then(|()| released::check(&root))?,
-        ["schema", "--check"] => released::check(&root).and_then(|()| schema::check(&root.join("sql")))?,
+        ["schema", "--write"] => schema::write(&root).and_then(|()| released::check(&root))?,
+        ["schema", "--check"] => released::check(&root).and_then(|()| schema::check(&root))?,
         ["layers"] => layers::check(&root)?,
         ["install", rest @ ..] if rest.len() <= 2 => {
             install::run(&root, &Postgres::find(rest.first().copied())?, rest.get(1).copied().unwrap_or("release"))?

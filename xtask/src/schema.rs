@@ -1,14 +1,15 @@
 //! Assembles the install script `queen--VERSION.sql` from the files in `sql/install.list`, in the order of that list.
 //!
-//! Each line of the list is a path relative to `sql/`. `functions/*.sql` means all scripts of that folder, sorted by name.
+//! Each line of the list is a path relative to `sql/`. `functions/admin/*.sql` means all scripts of that folder, sorted by name.
 //! `#` begins a comment. Each script must be in the list exactly once, so that no function is forgotten. Two kinds of
 //! scripts are not in the list:
 //! - `update/`, which has the parts of the update script
 //! - `full/`, which has the assembled script of each version, so that reviewers see changes of the schema
 //!
 //! The GRANT statements of all files are moved to the end, because `90-revoke-default-rights.sql` first revokes all rights that come
-//! from default privileges.
+//! from default privileges. `reference/` adds the comments of the functions and the list of `queen.help`.
 
+use crate::reference::{self, Catalog};
 use crate::{NAME, VERSION};
 use eyre::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
@@ -24,6 +25,10 @@ fn file_name() -> String {
 
 /// Returns the install script.
 pub fn assemble(sql: &Path) -> Result<String> {
+    Catalog::read(sql)?.complete(concatenate(sql)?)
+}
+
+fn concatenate(sql: &Path) -> Result<String> {
     let files = listed_files(sql)?;
     let unlisted: Vec<String> = all_scripts(sql)?.into_iter().filter(|f| !files.contains(f)).collect();
     ensure!(unlisted.is_empty(), "add these files to sql/install.list: {}", unlisted.join(", "));
@@ -54,30 +59,33 @@ fn without_grants(script: &str, grants: &mut String) -> String {
     rest
 }
 
-/// Writes the install script to `sql/full/`.
-pub fn write(sql: &Path) -> Result<()> {
-    let path = current_file(sql);
-    fs::create_dir_all(sql.join("full"))?;
-    fs::write(&path, assemble(sql)?).wrap_err_with(|| format!("cannot write {}", path.display()))?;
-    println!("wrote {}", path.display());
+/// Writes the install script to `sql/full/`, and the reference pages.
+pub fn write(root: &Path) -> Result<()> {
+    for (path, text) in generated_files(root)? {
+        fs::write(&path, text).wrap_err_with(|| format!("cannot write {}", path.display()))?;
+        println!("wrote {}", path.display());
+    }
     Ok(())
 }
 
-/// Fails if the install script in `sql/full/` is outdated.
-pub fn check(sql: &Path) -> Result<()> {
-    let path = current_file(sql);
-    let now = assemble(sql)?;
-    ensure!(
-        fs::read_to_string(&path).is_ok_and(|text| text == now),
-        "{} is outdated: run `cargo xtask schema --write` and commit the file",
-        path.display()
-    );
-    println!("{} is current", path.display());
+/// Fails if the install script in `sql/full/` or a reference page is outdated.
+pub fn check(root: &Path) -> Result<()> {
+    for (path, now) in generated_files(root)? {
+        ensure!(
+            fs::read_to_string(&path).is_ok_and(|text| text == now),
+            "{} is outdated: run `cargo xtask schema --write` and commit the file",
+            path.display()
+        );
+        println!("{} is current", path.display());
+    }
     Ok(())
 }
 
-fn current_file(sql: &Path) -> PathBuf {
-    sql.join("full").join(file_name())
+fn generated_files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
+    let sql = root.join("sql");
+    let mut files = vec![(sql.join("full").join(file_name()), assemble(&sql)?)];
+    files.extend(reference::pages(root)?);
+    Ok(files)
 }
 
 /// Returns the files of `install.list` in order, relative to `sql`.
@@ -119,7 +127,7 @@ fn all_scripts(sql: &Path) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the scripts of one folder, sorted by name. Leaves out subfolders.
-fn folder_scripts(sql: &Path, folder: &str) -> Result<Vec<String>> {
+pub fn folder_scripts(sql: &Path, folder: &str) -> Result<Vec<String>> {
     let mut scripts = Vec::new();
     for path in folder_entries(&sql.join(folder))? {
         let name = relative_path(sql, &path)?;
@@ -169,7 +177,7 @@ mod tests {
         }
 
         fn error(&self) -> String {
-            assemble(&self.0).unwrap_err().to_string()
+            concatenate(&self.0).unwrap_err().to_string()
         }
     }
 
@@ -193,7 +201,7 @@ mod tests {
                 ("full/queen--0.0.9.sql", "old;"),
             ],
         );
-        let script = assemble(&sql.0).unwrap();
+        let script = concatenate(&sql.0).unwrap();
         let lines: Vec<&str> = script.lines().filter(|l| l.ends_with(';')).collect();
         assert!(script.starts_with(GUARD));
         assert_eq!(lines, ["b;", "y;", "z;", "a;"]);
@@ -204,7 +212,7 @@ mod tests {
         let body = "DO $$\n  GRANT inner;\n$$;";
         let (one, two) = (format!("a;\nGRANT x\n   TO y;\n{body}\n"), "GRANT z TO y;\nb;");
         let sql = Sql::new("grants", &[("install.list", "1.sql\n2.sql\n"), ("1.sql", &one), ("2.sql", two)]);
-        let script = assemble(&sql.0).unwrap();
+        let script = concatenate(&sql.0).unwrap();
         assert!(script.contains(&format!("a;\n{body}\n")), "{script}");
         assert!(
             script.ends_with("b;\n\n-- GRANT statements of all files\n\nGRANT x\n   TO y;\nGRANT z TO y;\n"),

@@ -119,7 +119,7 @@ impl ErrorKind {
         Self::Internal,
     ];
 
-    /// Returns the SQLSTATE, the HTTP status and the verdict (a word for programs) of this kind of error. `docs/reference/sql.md`
+    /// Returns the SQLSTATE, the HTTP status and the verdict (a word for programs) of this kind of error. `docs/reference/options.md`
     /// lists the same values for users. QN016 and QN018 are retired, and must not get a new meaning.
     const fn codes(self) -> (&'static str, u16, &'static str) {
         match self {
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn documentation_lists_every_kind() {
-        let table = include_str!("../../../docs/reference/sql.md");
+        let table = include_str!("../../../docs/reference/options.md");
         for kind in ErrorKind::ALL {
             let row = format!("| `{}` | {} | `{}` |", kind.sqlstate(), kind.http_status(), kind.verdict());
             assert!(table.contains(&row), "{row}");

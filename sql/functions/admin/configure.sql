@@ -1,26 +1,25 @@
--- queen.configure: creates a queue, or changes its options.
+-- Creates a queue or changes its options. Returns all options with their values.
+-- With mode merge, options that the call does not name keep their value; with replace, they get their default.
+-- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
+-- partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
--- With mode merge, options that the call does not name keep their value. With mode replace, options that the call does
--- not name get their default value. An option that is set to null gets its default value in both modes.
+-- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
+-- instead of 300.
 --
--- You need not configure a queue before you use it: the first push creates the queue with the same defaults, except
--- that leaseTime is 60 seconds instead of 300.
---
--- If the call sets encryptionEnabled but queen has no encryption key, the call succeeds with a WARNING, and pushes are
--- refused until there is a key.
+-- An option without effect causes a NOTICE. encryptionEnabled without an encryption key causes a WARNING, and pushes
+-- are refused until there is one.
 --
 -- The sidecar of release 0.0.1 calls this function, and does not ask which of its clients are admins. So a caller who
--- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write client:
--- it may not change governance options of an existing queue, nor set deadLetterEffect.
+-- has the right only through queen_sidecar gets the defaults of the Queen MQ API, and the rights of a read-write
+-- client: it may not change governance options of an existing queue, nor set deadLetterEffect.
 --
 -- Arguments:
 --   queue    Queue name: 1 to 255 characters, not blank, no control characters.
---   options  The options to set: a JSON object such as {"leaseTime": 120}. docs/reference/sql.md lists all options with their
---            units.
+--   options  A JSON object such as {"leaseTime": 120}. See docs/reference/options.md#queue-options.
 --   mode     merge or replace.
--- Result: All options of the queue with their values, as one JSON object.
 -- Errors: QN001 (invalid name); QN006 (an option has the wrong type or is out of range); QN007 (unknown option); 22023
 --         (unknown mode); 42501 (queen_sidecar changes a governance option).
+-- Example: SELECT queen.configure('orders', '{"leaseTime": 120, "retryLimit": 5}');
 -- Tables: queen.queue (written); queen.dlq_event (written if the call changes an option about dead letters or
 --         retention).
 -- Locks: The name of the queue, until the transaction ends. Pushes and pops do not wait for this lock.
@@ -29,11 +28,5 @@ CREATE FUNCTION queen.configure(queue text, options jsonb DEFAULT '{}', mode tex
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_configure';
 
-COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
-'Creates a queue or changes its options. Returns all options with their values.
-With mode merge, options that the call does not name keep their value; with replace, they get their default. null sets the default.
-Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency, partitionConcurrency,
-dedupWindowSeconds, retentionSeconds, completedRetentionSeconds. The SQL reference explains all options.
-Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;

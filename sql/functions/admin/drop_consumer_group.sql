@@ -1,4 +1,4 @@
--- queen.drop_consumer_group: deletes the cursors (positions) and leases of a consumer group.
+-- Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
 --
 -- With delete_metadata, the call also deletes the subscription, so that the next pop treats the group as a new group.
 -- Without delete_metadata, the group starts again at the position that its subscription names. The group's dead letters
@@ -10,6 +10,7 @@
 --   delete_metadata  Whether to delete the subscription, too.
 -- Result: The number of deleted cursors. A group has one cursor for each partition.
 -- Errors: QN001 (invalid name).
+-- Example: SELECT queen.drop_consumer_group('billing', 'orders');
 -- Tables: queen.subscription, queen.cursor, queen.ready (deleted from).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.drop_consumer_group(
@@ -21,8 +22,5 @@ CREATE FUNCTION queen.drop_consumer_group(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_drop_consumer_group';
 
-COMMENT ON FUNCTION queen.drop_consumer_group(text, text, boolean) IS
-'Deletes a consumer group: its subscription, cursors and leases. Returns the number of deleted cursors.
-Example: SELECT queen.drop_consumer_group(''billing'', ''orders'');';
 REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO queen_admin, queen_sidecar;

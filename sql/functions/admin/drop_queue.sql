@@ -1,12 +1,12 @@
--- queen.drop_queue: deletes a queue with its messages, timers, partitions, consumer groups, leases and dead letters.
+-- Deletes a queue with its messages, timers, consumer groups and dead letters. Returns false if there was nothing to delete.
 --
 -- After the commit, the data cannot be restored. If another transaction has pushed to the queue and commits later, the
 -- commit creates the queue again, like any first push.
 --
 -- Arguments:
 --   queue  Queue name.
--- Result: true, or false if there is neither a queue nor a timer with this name.
 -- Errors: QN001 (invalid name); 22023 (the transaction is REPEATABLE READ or SERIALIZABLE).
+-- Example: SELECT queen.drop_queue('orders');
 -- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
 -- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
 --        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
@@ -16,8 +16,5 @@ CREATE FUNCTION queen.drop_queue(queue text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_drop_queue';
 
-COMMENT ON FUNCTION queen.drop_queue(text) IS
-'Deletes a queue with its messages, consumer groups and dead letters. Returns false if there is no such queue.
-Example: SELECT queen.drop_queue(''orders'');';
 REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;

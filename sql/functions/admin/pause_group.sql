@@ -1,7 +1,7 @@
--- queen.pause_group: pauses a consumer group in one queue.
+-- Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
 --
--- Until queen.resume_group is called, pops of the group return no messages, and waiting pops continue to wait. The
--- group's consumers can still acknowledge messages, and renew or release leases. Failures are counted as usual.
+-- Waiting pops continue to wait. The group's consumers can still acknowledge messages, and renew or release leases.
+-- Failures are counted as usual. With the queue option autoPauseCount, queen pauses a group by itself.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -10,6 +10,7 @@
 -- Result: true if the call has paused the group. false if the group was already paused, which does not change the
 --         reason, or if the group has never popped from the queue.
 -- Errors: QN001 (invalid name); QN013 (no such queue).
+-- Example: SELECT queen.pause_group('orders', 'billing', 'the payment provider is down');
 -- Tables: queen.subscription (updated); queen.dlq_event (written).
 -- Locks: The consumer group, until the transaction ends. The call waits while another open transaction creates the
 --        group (its first pop) or pauses it (an ack), but not for other pops and acks.
@@ -22,8 +23,5 @@ CREATE FUNCTION queen.pause_group(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_pause_group';
 
-COMMENT ON FUNCTION queen.pause_group(text, text, text) IS
-'Pauses a consumer group in a queue: its pops return no messages until resume_group. Returns false if nothing changed.
-Example: SELECT queen.pause_group(''orders'', ''billing'', ''the payment provider is down'');';
 REVOKE ALL ON FUNCTION queen.pause_group(text, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.seek: sets the position from which a consumer group continues.
+-- Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
 --
 -- If the group moves forward, it skips messages. If the group moves backward, it gets messages again. The call ends the
 -- group's leases in the affected partitions, and sets its count of failures there to 0. Pass either to_end or
@@ -14,6 +14,7 @@
 -- Result: The number of partitions in which the group's position was set.
 -- Errors: QN001 (invalid name); QN013 (no such queue); QN014 (no such partition); QN015 (both or neither of to_end and
 --         to_timestamp).
+-- Example: SELECT queen.seek('orders', 'billing', to_timestamp => now() - interval '1 day');
 -- Tables: queen.partition, queen.segment (read); queen.subscription, queen.cursor, queen.parallel_cursor,
 --         queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -29,8 +30,5 @@ CREATE FUNCTION queen.seek(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_seek';
 
-COMMENT ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) IS
-'Moves a consumer group to the end of a queue or to a point in time, in one partition or all. Returns the number of partitions.
-Example: SELECT queen.seek(''orders'', ''billing'', to_timestamp => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;

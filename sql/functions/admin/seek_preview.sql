@@ -1,10 +1,11 @@
--- queen.seek_preview: returns what a call of queen.seek with the same arguments would do, and changes nothing.
+-- Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
 --
 -- Arguments: The same as in queen.seek.
 -- Result: partitions is the number of partitions in which the group would get other messages than without the call. again is
 --         the number of messages that the group has settled, and would get again. skipped is the number of messages that
 --         the group has not settled, and would not get any more.
 -- Errors: The same as in queen.seek.
+-- Example: SELECT * FROM queen.seek_preview('orders', 'billing', to_end => true);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.seek_preview(
@@ -18,8 +19,5 @@ CREATE FUNCTION queen.seek_preview(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 10000
     AS 'MODULE_PATHNAME', 'queen_seek_preview';
 
-COMMENT ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) IS
-'Returns how many messages a call of seek would deliver again, and how many it would skip. Changes nothing.
-Example: SELECT * FROM queen.seek_preview(''orders'', ''billing'', to_end => true);';
 REVOKE ALL ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.dlq_list_json: does the same as queen.dlq_list, but returns one JSON text.
+-- Returns the same as queen.dlq_list, as one JSON text.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -18,6 +18,7 @@
 -- Result: {"records": [...], "next": value of after for the next page, or null on the last page}. The key data of a
 --         dead letter is the payload, exactly as stored. A page has at most 16 MiB.
 -- Errors: The same as in queen.dlq_list; 22023 (negative payload_chars).
+-- Example: SELECT queen.dlq_list_json('orders', max_rows => 10)::json -> 'next';
 -- Tables: The same as in queen.dlq_list.
 -- Locks: The same as in queen.dlq_list.
 CREATE FUNCTION queen.dlq_list_json(
@@ -38,8 +39,5 @@ CREATE FUNCTION queen.dlq_list_json(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_list_json';
 
-COMMENT ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) IS
-'Lists the dead letters that match a filter, as JSON: {"records": [...], "next": value of after for the next page}.
-Example: SELECT queen.dlq_list_json(''orders'', max_rows => 10)::json -> ''next'';';
 REVOKE ALL ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;

@@ -1,10 +1,11 @@
--- queen.find_names: finds queues, consumer groups and partitions whose names begin with a text.
+-- Finds queues, consumer groups and partitions whose names begin with a text.
 --
 -- Arguments:
 --   prefix    The beginning of the name. Upper and lower case are the same, except for partitions.
 --   max_rows  Return at most this many names of each kind.
 -- Result: {"queues": [name], "groups": [{"queue", "group"}], "partitions": [{"queue", "partition", "partitionId"}]}, sorted by
 --         name.
+-- Example: SELECT queen.find_names('ord');
 -- Tables: queen.queue, queen.subscription, queen.partition (read).
 -- Locks: None.
 CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
@@ -32,8 +33,5 @@ CREATE FUNCTION queen.find_names(prefix text, max_rows int DEFAULT 5)
                                        ORDER BY p.name, q.name LIMIT $2) f))
 $$;
 
-COMMENT ON FUNCTION queen.find_names(text, int) IS
-'Finds queues, consumer groups and partitions whose names begin with a text.
-Example: SELECT queen.find_names(''ord'');';
 REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.group_lag: returns how far the consumer groups of a queue are behind.
+-- Returns how far the consumer groups of a queue are behind, and in how many partitions.
 --
 -- The function reads each partition once for all groups.
 --
@@ -12,6 +12,7 @@
 --         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
 --         partitions in which the group is furthest behind, and then those that were written last.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
+-- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
@@ -20,8 +21,5 @@ CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partit
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_group_lag';
 
-COMMENT ON FUNCTION queen.group_lag(text, text, int, int) IS
-'Returns how far the consumer groups of a queue are behind, and in how many partitions.
-Example: SELECT consumer_group, pending, distribution FROM queen.group_lag(''orders'');';
 REVOKE ALL ON FUNCTION queen.group_lag(text, text, int, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;

@@ -1,7 +1,7 @@
--- queen.history: returns how many messages were pushed and processed in the past, and how far consumer groups were behind.
+-- Returns how many messages were pushed and processed in the past, and how far consumer groups were behind, for charts.
 --
--- The history exists for the times in which queen.record_counts was called, which the sidecar, queen's HTTP server, does once
--- a minute. It covers 30 days, the last 2 days in minutes, and the time before in quarters of an hour.
+-- It covers 30 days: the last 2 in minutes, and the time before in quarters of an hour. There is data only for the
+-- times at which queen.record_counts was called. Without a sidecar, call that once a minute, for example with pg_cron.
 --
 -- Arguments:
 --   queue           Return the history of this queue. NULL means all queues together.
@@ -12,6 +12,7 @@
 --         most 400 points, oldest first. in and out are messages per second since the previous point, failed is the number of
 --         new dead letters since then. waiting, behind (in seconds) and deadLetters are the values at this time. If there is no
 --         recent earlier point, because nothing was recorded, a point is missing.
+-- Example: SELECT queen.history('orders', 'billing', "from" => now() - interval '1 day');
 -- Tables: queen.count_history, queen.queue, queen.subscription (read).
 -- Locks: None.
 CREATE FUNCTION queen.history(
@@ -71,8 +72,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.history(text, text, timestamptz, timestamptz) IS
-'Returns how many messages were pushed and processed in the past, and how far consumer groups were behind, for charts.
-Example: SELECT queen.history(''orders'', ''billing'', "from" => now() - interval ''1 day'');';
 REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;

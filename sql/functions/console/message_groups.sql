@@ -1,16 +1,17 @@
--- queen.message_groups: returns the state of each consumer group for one message.
+-- Returns what each consumer group has done with one message: processed, in_progress, waiting, resting, dead_letter or removed.
 --
 -- Arguments:
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
--- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the group
---         has not settled. state is one of:
---           processed    the group has settled the message
---           in_progress  a consumer of the group has a lease on the message until lease_expires_at
---           waiting      the message waits for the group
---           resting      the same, but the group pauses until due_at, because a message has failed
---           dead_letter  the message is a dead letter of the group, and was not replayed
---           removed      retention removed the message before the group had settled it
+-- Result: One row for each group that reads the partition. first_unsettled is the offset of the first message that the
+--         group has not settled. state is one of:
+--         - processed: the group has settled the message.
+--         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
+--         - waiting: it waits for the group.
+--         - resting: the same, but the group pauses until due_at, because a message has failed.
+--         - dead_letter: it is a dead letter of the group, and was not replayed.
+--         - removed: retention removed it before the group had settled it.
+-- Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
@@ -48,8 +49,5 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
                        ELSE 'waiting' END AS state) s
 $$;
 
-COMMENT ON FUNCTION queen.message_groups(uuid, bigint) IS
-'Returns what each consumer group has done with one message: processed, in_progress, waiting, resting, dead_letter or removed.
-Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.message_groups(uuid, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.message_groups(uuid, bigint) TO queen_viewer, queen_sidecar;

@@ -1,23 +1,23 @@
--- queen.message_life: returns what is known about one message: its content, the state of each consumer group, its dead
--- letters, replays and traces.
+-- Returns what is known about one message: content, state of each group, dead letters, replays and traces.
 --
 -- Arguments:
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
 --   redacted      If true, redact the message as queen.messages does.
--- Result: {"address": {"queue", "partition", "partitionId", "offset"}, "message", "firstOffset", "lastOffset", "groups",
---         "deadLetters", "events", "copies", "traces"}. NULL if there is neither a message nor a dead letter.
---         message: null if retention has removed the message. payloadText has at most the first 256000 characters of the
---         payload; payloadBytes is the length of the whole payload.
---         problem: {"code", "error"} if the message is damaged, otherwise null.
---         firstOffset and lastOffset: the stored messages of the partition, or null if the queue was dropped.
---         groups: {"group", "state", "position", "leaseExpiresAt", "dueAt"} for each group that reads the partition, as in
---         queen.message_groups. position is the offset of the first message that the group has not settled.
---         events: entries of the audit log about the dead letters and their replay plans, oldest first.
---         copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the group of
---         the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has failed again
---         remains failed_again after its own replay.
+-- Result: {"address": {"queue", "partition", "partitionId", "offset"}, "message", "firstOffset", "lastOffset",
+--         "groups", "deadLetters", "events", "copies", "traces"}. NULL if there is neither a message nor a dead letter.
+--         - message: null if retention has removed the message. payloadText has at most the first 256000 characters of
+--           the payload; payloadBytes is the length of the whole payload.
+--         - problem: {"code", "error"} if the message is damaged, otherwise null.
+--         - firstOffset, lastOffset: the stored messages of the partition, or null if the queue was dropped.
+--         - groups: {"group", "state", "position", "leaseExpiresAt", "dueAt"} for each group that reads the partition,
+--           as in queen.message_groups. position is the offset of the first message that the group has not settled.
+--         - events: entries of the audit log about the dead letters and their replay plans, oldest first.
+--         - copies: earlier (replayed_from) and later (replayed_to) messages with the same content. now is what the
+--           group of the dead letter has done with a later message, as in queen.dlq_plan_records. A message that has
+--           failed again remains failed_again after its own replay.
 -- Errors: None.
+-- Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.replay_item, queen.trace
 --         (read).
@@ -138,8 +138,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.message_life(uuid, bigint, boolean) IS
-'Returns what is known about one message: content, state of each group, dead letters, replays and traces.
-Example: SELECT queen.message_life(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.message_life(uuid, bigint, boolean) TO queen_viewer, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.queue_status: returns the consumer groups of a queue, and how far one of them is behind in the partitions.
+-- Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
 --
 -- The cost grows with the number of partitions and groups: about a second for 100,000 partitions.
 --
@@ -11,14 +11,15 @@
 --   max_rows        List at most this many partitions.
 --   band            List only partitions that distribution counts at this place, from 0. The order is then always lag.
 -- Result: {"queue", "group", "total", "next", "distribution", "partitions", "groups", "options"}.
---         total: the number of partitions of the queue.
---         next: the value of after for the next page. null if there is none, or with sort => 'lag'.
---         distribution: how many of the partitions that the group reads are caught up, less than 1 second behind, 10 seconds,
---         1 minute, 10 minutes, 1 hour, and longer.
---         partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters", "lastMessageAt"}.
---         groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy", "pausedAt",
---         "pausedReason"}, those that are furthest behind first.
+--         - total: the number of partitions of the queue.
+--         - next: the value of after for the next page. null if there is none, or if sort is lag.
+--         - distribution: the group's partitions by lag, as in queen.group_lag.
+--         - partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters",
+--           "lastMessageAt"}.
+--         - groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy",
+--           "pausedAt", "pausedReason"}, those that are furthest behind first.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
+-- Example: SELECT queen.queue_status('orders') -> 'distribution';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
 --         queen.dead_letter_record, queen.dlq_event (read).
 -- Locks: None.
@@ -96,8 +97,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) IS
-'Returns the consumer groups of a queue, its options, and the partitions in which a group is furthest behind.
-Example: SELECT queen.queue_status(''orders'') -> ''distribution'';';
 REVOKE ALL ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.queue_status(text, text, text, text, text, int, int) TO queen_viewer, queen_sidecar;

@@ -1,5 +1,4 @@
--- queen.record_counts: records the message counts of all consumer groups, for queen.history. The sidecar, queen's HTTP server,
--- calls this function once a minute.
+-- Records the message counts of all consumer groups, for queen.history. The sidecar calls it once a minute.
 --
 -- The function keeps one row a minute for 2 days, and one row for each quarter of an hour for 30 days. It does nothing if there
 -- is a row for this minute, or if another session is recording. If recording takes longer than 6 seconds, the function pauses
@@ -7,6 +6,7 @@
 --
 -- Arguments:
 --   all_tenants  If true, record the counts of all tenants instead of the current one.
+-- Example: SELECT queen.record_counts();
 -- Tables: Those of queen.depths; queen.dlq_tally (read); queen.count_history (written).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.record_counts(all_tenants boolean DEFAULT false)
@@ -86,8 +86,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.record_counts(boolean) IS
-'Records the message counts of all consumer groups, for queen.history. The HTTP server calls it once a minute.
-Example: SELECT queen.record_counts();';
 REVOKE ALL ON FUNCTION queen.record_counts(boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.record_counts(boolean) TO queen_admin, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.record_reveal: records in the audit log that a person reads a message that is otherwise shown redacted.
+-- Records in the audit log that a person reads a message that is otherwise shown redacted. Does not return the message.
 --
 -- The console and other programs for operators call this function before they show the whole message. The function does not
 -- return the message.
@@ -7,6 +7,7 @@
 --   partition_id  Partition of the message.
 --   at_offset     Offset of the message.
 -- Result: true if the partition exists.
+-- Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = 'orders';
 -- Tables: queen.queue, queen.partition (read); queen.dlq_event (written).
 -- Locks: None.
 CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
@@ -24,8 +25,5 @@ CREATE FUNCTION queen.record_reveal(partition_id uuid, at_offset bigint)
     SELECT EXISTS (SELECT FROM event)
 $$;
 
-COMMENT ON FUNCTION queen.record_reveal(uuid, bigint) IS
-'Records in the audit log that a person reads a message that is otherwise shown redacted. Does not return the message.
-Example: SELECT queen.record_reveal(partition_id, 0) FROM queen.partitions WHERE queue = ''orders'';';
 REVOKE ALL ON FUNCTION queen.record_reveal(uuid, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.record_reveal(uuid, bigint) TO queen_operator, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.tail_messages: returns the messages that were committed since the last call, without consuming them.
+-- Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
 --
 -- The cost of a call grows with the number of partitions. To wait for new messages, call queen.wait or queen.wait_changes
 -- between two calls.
@@ -13,6 +13,7 @@
 --         transaction took long, up to one day. While a transaction with more than 64 subtransactions (savepoints) runs, new
 --         messages are returned only after its end.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (invalid after, or negative max_rows).
+-- Example: SELECT m.* FROM queen.tail_messages('orders') t, queen.messages_at(t.partition_ids, t.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment (read).
 -- Locks: None.
 CREATE FUNCTION queen.tail_messages(
@@ -25,8 +26,5 @@ CREATE FUNCTION queen.tail_messages(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
     AS 'MODULE_PATHNAME', 'queen_tail_messages';
 
-COMMENT ON FUNCTION queen.tail_messages(text, text, text, int) IS
-'Returns the messages of a queue that were committed since the last call, without consuming them. messages_at reads them.
-Example: SELECT m.* FROM queen.tail_messages(''orders'') t, queen.messages_at(t.partition_ids, t.offsets) m;';
 REVOKE ALL ON FUNCTION queen.tail_messages(text, text, text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.tail_messages(text, text, text, int) TO queen_viewer, queen_sidecar;

@@ -1,35 +1,46 @@
--- queen.ack: reports that one message was processed, or that it failed.
+-- Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
+-- In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
+-- With the status failed or retry, a delay works as in queen.nack.
 --
--- In an ordered partition, completing a message also completes all messages before it. In a parallel partition (queue
--- option parallel), each message is acknowledged by itself. Completed messages stay stored.
---
--- If a message of an ordered partition fails, the lease ends, and all leased messages that are not completed are
--- delivered again. In a parallel partition, only the failed message is delivered again. If the message has failed more
--- often than the queue's retryLimit allows, it becomes a dead letter, and the group continues with the next message. If
--- the queue keeps no dead letters, the message is dropped.
---
--- Without lease_id, the call can complete a message, but cannot report a failure.
+-- In a parallel partition, an acknowledgment affects only its own message. In an ordered one, every status but
+-- completed ends the lease, and the messages that are not settled come again. A final failure moves the group past the
+-- failed message, and so also settles those before it. The statuses are:
+-- - completed: the message is settled, and stays stored. The lease ends with its last message.
+-- - failed: the failure is counted, and the message comes again after a pause. If no retries are left, it becomes a
+--   dead letter, or is dropped if the queue keeps none. See docs/reference/options.md#retries.
+-- - retry: the message comes again at once, and no failure is counted.
+-- - dlq: the message becomes a dead letter now, even if the queue otherwise keeps none.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
---   status          completed (also success, acked, ok or NULL); failed (deliver the message again and count the
---                   failure; after retryLimit retries, make it a dead letter); retry (deliver the message again without
---                   counting a failure); dlq (make the message a dead letter now).
+--   status          completed (also success, acked, ok or NULL), failed, retry or dlq.
 --   consumer_group  Name of the consumer group. NULL means the group that holds lease_id or, without lease_id,
 --                   __QUEUE_MODE__, the group of consumers that do not name a group.
---   lease_id        The lease under which the message was delivered. If you pass the lease, the call fails if another
---                   consumer has received the message since.
---   error           Text of the error, which the dead letter will contain. Cut at 4 KiB.
+--   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
+--                   received the message since. Without it, the call can complete a message, but cannot report a
+--                   failure.
+--   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
+--                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           With the status failed or retry, the time until the message is delivered again, as in queen.nack.
--- Result: One row. success tells whether the acknowledgment was accepted. If it was refused, error contains the reason,
---         but the call raises no SQL error.
+-- Result: One row. Completing a settled message returns success and noop. A refusal raises no SQL error, but returns
+--         success false and one of these in error:
+--         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
+--           leased message came without the lease id.
+--         - `no leased batch`: a failure came without a lease id, and the group has no lease in the partition.
+--         - `already committed: …`: the failed message is already settled.
+--         - `unresolvable: …`: the lease has no message with this transaction id.
+--         - `consumer not found`: the group has never got a message of this partition.
+--         - `partition not found`: the tenant has no such partition.
 -- Errors: QN001 (invalid name); 22023 (unknown status, or negative delay); 22008 (the delay is too long for a
 --         timestamp); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT a.* FROM queen.pop('orders', 'billing') m,
+--          queen.ack(m.partition_id, m.transaction_id, 'completed', 'billing', m.lease_id) a;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in the partition, until the transaction ends.
+-- Locks: The group's cursor in an ordered partition, or the messages that were popped with this one in a parallel
+--        partition, until the transaction ends.
 CREATE FUNCTION queen.ack(
     partition_id uuid,
     transaction_id text,
@@ -44,11 +55,5 @@ CREATE FUNCTION queen.ack(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_ack';
 
-COMMENT ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) IS
-'Acknowledges one message as completed, failed, retry or dlq. Check success in the result.
-In an ordered partition, this also completes the messages before it; settled in the result is the number of completed messages.
-With the status failed or retry, a delay works as in queen.nack.
-Example: SELECT a.* FROM queen.pop(''orders'', ''billing'') m,
-         queen.ack(m.partition_id, m.transaction_id, ''completed'', ''billing'', m.lease_id) a;';
 REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;

@@ -1,4 +1,4 @@
--- queen.ack_batch: acknowledges several messages.
+-- Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay}.
 --
 -- The acknowledgments of one partition and lease are applied together. If a message of an ordered partition has failed,
 -- the failed message and all later ones are delivered again, even if the call completes some of them. See queen.ack.
@@ -8,10 +8,11 @@
 --                    values of status are those of queen.ack. delay is a number of seconds, see queen.nack.
 --   consumer_group   Name of the consumer group. NULL means the group that holds the first leaseId in the array or, if
 --                    no acknowledgment has a leaseId, __QUEUE_MODE__, the group of consumers that do not name a group.
--- Result: One row for each acknowledgment, in order. If an id is malformed, the row has success false, but the call
---         raises no SQL error.
+-- Result: One row for each acknowledgment, in order, as in queen.ack. A missing or malformed partition id raises no SQL
+--         error, but is refused with `partitionId is required` or `partitionId is not a UUID`.
 -- Errors: QN001 (invalid name); QN008 (acknowledgments is not an array of such objects); 22023 (unknown status); QN011
 --         (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT * FROM queen.ack_batch('[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]', 'billing');
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
@@ -20,8 +21,5 @@ CREATE FUNCTION queen.ack_batch(acknowledgments json, consumer_group text DEFAUL
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_ack_batch';
 
-COMMENT ON FUNCTION queen.ack_batch(json, text) IS
-'Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay}.
-Example: SELECT * FROM queen.ack_batch(''[{"transactionId": "order-1", "partitionId": "00000000-0000-0000-0000-000000000000"}]'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.ack_batch(json, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;

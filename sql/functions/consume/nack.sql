@@ -1,11 +1,9 @@
--- queen.nack: reports that a consumer could not process a message.
+-- Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
+-- With a delay, queen delivers it again after that time, whatever retryLimit is.
+-- In an ordered partition, first acknowledge the messages before the failed one.
 --
--- The call does the same as queen.ack with status failed, but you need to pass only the lease, not the partition and
--- the consumer group. In a parallel partition, only this message is affected. In an ordered one, the lease ends, and all
--- its messages that are not completed are delivered again; a final failure instead settles those before the failed one.
--- So process a batch in order, and complete the earlier messages before the call.
---
--- Call the function in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
+-- It does the same as queen.ack with the status failed, but needs only the lease, not the partition and the group. Call
+-- it in the transaction of the pop after rolling back to a savepoint, or in a later transaction.
 --
 -- Arguments:
 --   lease_id        The lease_id that queen.pop returned.
@@ -20,6 +18,7 @@
 -- Errors: 22023 (unknown status, or negative delay); 22008 (the delay is too long for a timestamp); QN017 (the lease
 --         contains several messages with this transaction id in different partitions: use queen.ack); QN011 (damaged
 --         segment); QN012 (unknown segment format).
+-- Example: SELECT n.* FROM queen.pop('orders', 'billing') m, queen.nack(m.lease_id, m.transaction_id, 'no such customer') n;
 -- Tables: queen.partition, queen.segment, queen.transaction_id, queen.parallel_cursor (read); queen.cursor,
 --         queen.delivery, queen.ready, queen.dead_letter_record (written).
 -- Locks: The group's cursor in each partition of the lease, in ascending order, until the transaction ends.
@@ -35,10 +34,5 @@ CREATE FUNCTION queen.nack(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_nack';
 
-COMMENT ON FUNCTION queen.nack(uuid, text, text, text, text, interval) IS
-'Reports that a consumer could not process a message. queen delivers it again, and after retryLimit retries makes it a dead letter.
-With a delay, queen delivers it again after that time, whatever retryLimit is.
-In an ordered partition, first acknowledge the messages before the failed one.
-Example: SELECT n.* FROM queen.pop(''orders'', ''billing'') m, queen.nack(m.lease_id, m.transaction_id, ''no such customer'') n;';
 REVOKE ALL ON FUNCTION queen.nack(uuid, text, text, text, text, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval) TO queen_consumer;

@@ -1,13 +1,17 @@
--- queen.next: completes the messages of a lease, waits for new messages, and delivers them, in one call.
+-- Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
+-- Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
+-- Not allowed inside a transaction block.
 --
--- A consumer needs only this procedure: it passes the lease that it has received from the previous call. The messages of
--- this lease are completed in the transaction that delivers the next messages. Before the next call, report failed
--- messages with queen.nack; the next call then completes the others. In an ordered partition, a failure ends the lease, so
--- first complete the messages before the failed one with queen.ack.
+-- A simple consumer needs only this procedure. The lease is completed in the transaction that delivers the next
+-- messages. In an ordered partition, a failure ends the lease, so before queen.nack, complete the earlier messages with
+-- queen.ack.
 --
--- If a call has returned fewer messages than batch, the next call first sleeps for gather_ms, so that messages arrive and
--- are delivered together. Meanwhile, the group's other consumers sleep. This needs less CPU time and disk space
--- per message than a pop for each message.
+-- After a call that has returned fewer messages than batch, the next one first sleeps for gather_ms, and the group's
+-- other consumers with it. When a message arrives in an empty queue, it waits 0.75 × gather_ms for more. Batches need
+-- less CPU time and disk space per message than single pops.
+--
+-- Like queen.wait, it occupies its connection while it sleeps. A new named group gets only the messages that are stored
+-- after its first call.
 --
 -- Arguments:
 --   queue           The same as in queen.pop.
@@ -26,6 +30,7 @@
 --         messages that the call has completed: 0 if the lease had ended or expired, and NULL without a lease.
 -- Errors: Those of queen.pop; 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative,
 --         or gather_ms is not between 0 and 999). If the call fails, the messages of the lease are either completed or still leased.
+-- Example: CALL queen.next('orders', 'billing', batch => 10, timeout_ms => 5000);
 -- Tables: Those of queen.ack_lease, queen.pop and queen.wait.
 -- Locks: Those of queen.ack_lease and queen.pop. None while it sleeps. It holds a snapshot for at most gather_ms.
 CREATE PROCEDURE queen.next(
@@ -42,10 +47,5 @@ CREATE PROCEDURE queen.next(
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_next';
 
-COMMENT ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) IS
-'Completes the messages of a lease, waits for new messages, and delivers them. Pass the lease_id of the previous call.
-Returns lease_id, messages and completed. Report failed messages with queen.nack before the next call.
-Not allowed inside a transaction block.
-Example: CALL queen.next(''orders'', ''billing'', batch => 10, timeout_ms => 5000);';
 REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) FROM PUBLIC;
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;

@@ -1,22 +1,30 @@
--- queen.pop: delivers messages of a queue to a consumer group, under a lease.
+-- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
+-- A new named group receives only messages stored after its first pop, unless subscription_mode => 'all'.
+-- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
--- An ordered partition delivers its messages in order, starting with the first one that the group has not completed,
--- and to one consumer of the group at a time. A parallel partition (queue option parallel) delivers them in any order,
--- to many consumers at once. By default, the partition Default of a queue that was created in SQL is parallel.
+-- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
+-- delivers them to many consumers at once, in any order. See docs/concepts.md.
 --
--- Acknowledge the messages with queen.ack, queen.ack_batch, queen.ack_lease or queen.nack. If messages are not
--- acknowledged before the lease expires, they are delivered again. All messages of one call share one lease_id.
+-- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
+-- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
+-- ends its batch before a transaction id that the batch already has in that partition.
 --
--- The first pop of a group on a queue subscribes the group. With subscription_mode new, the group skips the messages
--- that are already stored, and PostgreSQL sends a NOTICE about this. If a partition is created later, the group reads
--- it from its start. The group __QUEUE_MODE__ always starts with the oldest message.
+-- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
+-- and call. If one is in the middle of a batch, the batch ends before it.
 --
--- A pop without partition creates the queue if it does not exist. A pop with partition creates neither queue nor
--- partition, but subscribes the group.
+-- The first pop subscribes the group, and later ones cannot change where it starts; queen.seek can.
+-- - With subscription_mode new, the group starts now, or at its first queen.wait, and a NOTICE says how many messages
+--   it skips. It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
+-- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
+--   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
+-- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block
+--   that starts with the oldest message, a background worker commits it at once, and it survives a rollback. This needs
+--   a free worker slot, and a pop without partition or conflation. To subscribe a group in advance, call queen.seek.
 --
--- If the transaction rolls back, the pop has no effect, and the delivery does not count towards retryLimit or
--- maxDeliveries. If you process messages in the transaction of the pop, do the work in a savepoint, and call queen.nack
--- if it fails. The lease cannot expire during the transaction of the pop.
+-- A group with conflation gets only the newest message of each partition, even of a parallel one. When that is
+-- completed or becomes a dead letter, the older ones are skipped; until then the views count them. After a failure, the
+-- group gets whichever message is the newest by then. Completing an older message settles it and those before it, and
+-- keeps the lease.
 --
 -- Arguments:
 --   queue              Queue name: 1 to 255 characters, not blank, no control characters.
@@ -31,24 +39,22 @@
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
 --                      by default.
 --   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
---   jsonb_payload      If false, the column payload is NULL. payload_text always has the payload. The value false
---                      avoids the conversion of payloads to jsonb, which is about half the cost of a large pop.
---   conflation         If true, and this call subscribes the group, the group conflates: it gets only the newest
---                      message of each partition, and completing that message completes all messages before it. A group
---                      can never change between conflating and not conflating. Conflation is not allowed for
---                      __QUEUE_MODE__ or with auto_ack, and the argument has no effect on a group that is already
---                      subscribed.
+--   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
+--                      always has the payload.
+--   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
+--                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
+--                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
 --         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
 --         partition skips the damaged partition for a minute, with a WARNING).
+-- Example: SELECT * FROM queen.pop('orders', 'billing', batch => 10, subscription_mode => 'all');
 -- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.ready, queen.dead_letter_record (written).
--- Locks: The group's cursor in each partition that the call reads, until the transaction ends. The cursor is the
---        group's position in the partition. If another transaction has locked the cursor, the call skips the partition
---        instead of waiting. The first pop of a group on a queue also locks the group, so that other pops of the group
---        return no messages of this queue until the transaction ends.
+-- Locks: The group's cursor in each ordered partition that the call reads, and the delivered messages of a parallel
+--        one, until the transaction ends. The call skips what another transaction has locked. A pop that subscribes the
+--        group also locks the group.
 CREATE FUNCTION queen.pop(
     queue text,
     consumer_group text DEFAULT '__QUEUE_MODE__',
@@ -66,10 +72,5 @@ CREATE FUNCTION queen.pop(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_pop';
 
-COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
-'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
-A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
-A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
-Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
 REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;

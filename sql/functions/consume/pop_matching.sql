@@ -1,7 +1,7 @@
--- queen.pop_matching: delivers messages of all queues of a namespace or task to a consumer group.
+-- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
--- The function works like queen.pop, but delivers messages of all queues whose options namespace and task have the
--- given values, including queues that are created later.
+-- This includes queues that are created later. A queue that a push creates takes both options from its name: shop and
+-- invoices for shop.invoices.
 --
 -- Arguments:
 --   namespace          Read only queues whose option namespace has exactly this value.
@@ -18,6 +18,7 @@
 -- Result: The same as in queen.pop.
 -- Errors: The same as in queen.pop; 22023 (neither namespace nor task). If a partition has a damaged segment, pops skip
 --         this partition for a minute, and raise a WARNING.
+-- Example: SELECT * FROM queen.pop_matching(namespace => 'shop', consumer_group => 'audit', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_matching(
@@ -37,8 +38,5 @@ CREATE FUNCTION queen.pop_matching(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_pop_matching';
 
-COMMENT ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) IS
-'Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
-Example: SELECT * FROM queen.pop_matching(namespace => ''shop'', consumer_group => ''audit'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;

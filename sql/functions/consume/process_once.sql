@@ -1,4 +1,4 @@
--- queen.process_once: returns whether a consumer processes a message for the first time.
+-- Returns whether a consumer processes a message for the first time. If the caller's transaction rolls back, the call does not count.
 --
 -- The call stores an entry that the consumer has processed the message. If the caller's transaction rolls back, the
 -- entry is removed. If two transactions call the function for the same message at the same time, the second waits for
@@ -13,6 +13,7 @@
 -- Result: true for the first call, false for later calls. Maintenance deletes the entry after
 --         queen.processed_message_days days.
 -- Errors: QN001 (invalid consumer name); 22023 (message_id is NULL).
+-- Example: SELECT queen.process_once('billing', message_id) FROM queen.pop('orders', 'billing');
 -- Tables: queen.processed_message (inserted into).
 -- Locks: The entry for this consumer and message, until the transaction ends.
 CREATE FUNCTION queen.process_once(consumer text, message_id uuid)
@@ -36,8 +37,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.process_once(text, uuid) IS
-'Returns whether a consumer processes a message for the first time. If the caller''s transaction rolls back, the call does not count.
-Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.process_once(text, uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid) TO queen_consumer, queen_sidecar;

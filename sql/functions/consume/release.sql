@@ -1,11 +1,11 @@
--- queen.release: ends a lease before it expires. Call this function when a consumer stops.
+-- Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
 --
--- Messages of the lease that are not acknowledged can be delivered again at once. Releasing does not count as a
--- failure.
+-- Call it when a consumer stops.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
 -- Result: The number of partitions in the lease. The result is 0 if the lease has ended or expired.
+-- Example: SELECT queen.release(lease_id) FROM queen.pop('orders', 'billing') LIMIT 1;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.release(lease_id uuid)
@@ -13,8 +13,5 @@ CREATE FUNCTION queen.release(lease_id uuid)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_release';
 
-COMMENT ON FUNCTION queen.release(uuid) IS
-'Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
-Example: SELECT queen.release(lease_id) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
 REVOKE ALL ON FUNCTION queen.release(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;

@@ -1,7 +1,6 @@
--- queen.renew_lease: extends a lease.
+-- Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
 --
--- After the call, the lease lasts for at least the given number of seconds in all its partitions. The call never
--- shortens a lease.
+-- It never shortens a lease. For messages that another transaction has locked, see queen.renew_leases.
 --
 -- Arguments:
 --   lease_id  The lease_id that queen.pop returned.
@@ -9,6 +8,7 @@
 -- Result: The new end of the lease. If the lease ends at different times in its partitions, the result is the earliest
 --         time. NULL if the lease has ended or expired.
 -- Errors: 22023 (seconds is out of range).
+-- Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop('orders', 'billing') LIMIT 1;
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: The group's cursor (its position) in each partition, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
@@ -16,8 +16,5 @@ CREATE FUNCTION queen.renew_lease(lease_id uuid, seconds int DEFAULT 60)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_renew_lease';
 
-COMMENT ON FUNCTION queen.renew_lease(uuid, int) IS
-'Extends a lease to at least the given seconds from now. Returns its new end, or NULL if it has ended or expired.
-Example: SELECT queen.renew_lease(lease_id, 300) FROM queen.pop(''orders'', ''billing'') LIMIT 1;';
 REVOKE ALL ON FUNCTION queen.renew_lease(uuid, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;

@@ -1,10 +1,12 @@
--- queen.renew_leases: extends leases, and returns the messages that they still contain.
+-- Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
 --
--- Extends each lease like queen.renew_lease. A consumer that processes several messages at once should stop processing a
--- message that the result does not contain, because queen.cancel has cancelled it, or its lease has ended.
+-- A consumer that processes several messages at once should stop each one that the result lacks: queen.cancel has
+-- cancelled it, or its lease has ended.
 --
--- If another transaction is acknowledging messages of a parallel partition, the call does not wait for that transaction,
--- and does not extend the lease of these messages. No other consumer gets them while the transaction is open.
+-- In a parallel partition, the call does not wait for an open transaction that has acknowledged or cancelled a message,
+-- or is moving its group. It then extends neither this message nor those that were popped with it, returns them with
+-- their old expires_at, and sends a WARNING. No other consumer gets them while that transaction is open. Renew again
+-- afterwards: if the lease has expired by then, they are delivered again.
 --
 -- Arguments:
 --   lease_ids  The lease ids that queen.pop returned.
@@ -12,6 +14,7 @@
 -- Result: One row for consecutive messages of a lease, with the offsets of the first and the last one. No row if the lease
 --         has ended or expired.
 -- Errors: 22023 (seconds is out of range).
+-- Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop('orders', 'billing') LIMIT 1), 300);
 -- Tables: queen.cursor, queen.delivery, queen.ready (written).
 -- Locks: In ordered partitions, the group's cursor (its position), until the transaction ends.
 CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
@@ -19,8 +22,5 @@ CREATE FUNCTION queen.renew_leases(lease_ids uuid[], seconds int DEFAULT 60)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_renew_leases';
 
-COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
-'Extends leases to at least the given seconds from now. Returns the offsets of the messages that they still contain.
-Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
 REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;

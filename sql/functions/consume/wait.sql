@@ -1,15 +1,15 @@
--- queen.wait: sleeps until a consumer group may find a message in a queue.
+-- Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
+-- Not allowed inside a transaction block.
 --
--- The procedure does not reserve messages. Call queen.pop next, which returns no message if another consumer was
--- faster. Unlike a function, a procedure holds no snapshot while it sleeps, so vacuum can remove dead rows. If the
--- library is in shared_preload_libraries, the commit of a push wakes the call. If the library is not preloaded, the
--- call checks for messages periodically.
+-- It reserves nothing, so the next queen.pop finds no message if another consumer was faster. It is a procedure,
+-- because a function would hold a snapshot while it sleeps, and so hold back vacuum. If the library is preloaded, a
+-- commit wakes the call; otherwise it checks every 50 ms. It occupies its connection, also behind PgBouncer.
 --
--- For a group that does not exist yet, the call records the time. If the group's first pop asks for new messages only,
--- it gets those since the first wait.
+-- It creates neither queue nor group, and holds back no retention. For a new group, it records the time of the first
+-- wait: a first pop with the mode new gets the messages since then. A standby or a read-only transaction records
+-- nothing, and dropping the group or the queue deletes the record.
 --
--- If no background worker runs, the call also stores the tenant's scheduled messages whose time has come, as
--- queen.run_timers does.
+-- If no background worker runs, it also stores the tenant's due scheduled messages, as queen.run_timers does.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -19,6 +19,7 @@
 -- Result: ready is true if there may be a message, and false after the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative).
+-- Example: CALL queen.wait('orders', 'billing', 5000);
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
@@ -31,9 +32,5 @@ CREATE PROCEDURE queen.wait(
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_wait';
 
-COMMENT ON PROCEDURE queen.wait(text, text, int, boolean) IS
-'Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
-Not allowed inside a transaction block.
-Example: CALL queen.wait(''orders'', ''billing'', 5000);';
 REVOKE ALL ON PROCEDURE queen.wait(text, text, int, boolean) FROM PUBLIC;
 GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;

@@ -1,4 +1,5 @@
--- queen.wait_any: sleeps until a consumer group may find a message in any of several queues.
+-- Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
+-- Returns the names of the queues. Not allowed inside a transaction block.
 --
 -- With this procedure, a worker of several queues needs only one waiting connection. In all other respects, the procedure
 -- works like queen.wait.
@@ -12,6 +13,7 @@
 --         the timeout.
 -- Errors: QN001 (invalid name); 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is
 --         negative, or queues is NULL, is empty or contains NULL).
+-- Example: CALL queen.wait_any('{orders,refunds}', 'billing', 5000);
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.cursor, queen.segment (read); queen.first_wait,
 --         queen.group_activity (written, unless the transaction is read-only); those of queen.run_timers.
 -- Locks: None while it sleeps.
@@ -24,9 +26,5 @@ CREATE PROCEDURE queen.wait_any(
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_wait_any';
 
-COMMENT ON PROCEDURE queen.wait_any(text[], text, int, text[]) IS
-'Sleeps until a consumer group may find a message in any of several queues, or until timeout_ms milliseconds have passed.
-Returns the names of the queues. Not allowed inside a transaction block.
-Example: CALL queen.wait_any(''{orders,refunds}'', ''billing'', 5000);';
 REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.dlq: lists pending and approved dead letters, newest failure first.
+-- Lists pending and approved dead letters, newest failure first.
 --
 -- The order is stable, so you can get the next page with skip. For many dead letters or more filters, use
 -- queen.dlq_list.
@@ -16,6 +16,7 @@
 --   redacted           If true, redact encrypted payloads even if the caller may read them.
 -- Result: The dead letters. A payload that cannot be decrypted is returned as stored, and is_encrypted is then true.
 -- Errors: 22023 (max_rows, skip or max_payload_bytes is negative).
+-- Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq(
@@ -34,8 +35,5 @@ CREATE FUNCTION queen.dlq(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_dlq';
 
-COMMENT ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) IS
-'Lists pending and approved dead letters, newest failure first.
-Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq(text, text, int, int, uuid, text, boolean, int, uuid[], boolean) TO queen_viewer, queen_sidecar;

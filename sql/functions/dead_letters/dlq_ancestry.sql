@@ -1,4 +1,4 @@
--- queen.dlq_ancestry: returns the original message and all replays of a message.
+-- Returns the original of a replayed message and all its replays, the original first.
 --
 -- The function reads the audit log, so it works even if the dead letters have been deleted.
 --
@@ -6,6 +6,7 @@
 --   message_id  Id of the original message or of any of its replays.
 -- Result: One row for each message, the original first. No rows if the message has no replays and is not a replay
 --         itself.
+-- Example: SELECT a.* FROM queen.messages('orders') m, queen.dlq_ancestry(m.message_id) a;
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
@@ -44,8 +45,5 @@ CREATE FUNCTION queen.dlq_ancestry(message_id uuid)
      ORDER BY d.hops, d.seq
 $$;
 
-COMMENT ON FUNCTION queen.dlq_ancestry(uuid) IS
-'Returns the original of a replayed message and all its replays, the original first.
-Example: SELECT hops, transaction_id, action, actor FROM queen.messages(''orders'') m, queen.dlq_ancestry(m.message_id);';
 REVOKE ALL ON FUNCTION queen.dlq_ancestry(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_ancestry(uuid) TO queen_viewer, queen_sidecar;

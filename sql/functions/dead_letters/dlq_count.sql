@@ -1,4 +1,4 @@
--- queen.dlq_count: counts the dead letters that match a filter.
+-- Counts the dead letters that match a filter.
 --
 -- The result is exact. The cost of the call depends on the number of different kinds of failures, not on the number of
 -- dead letters.
@@ -10,8 +10,8 @@
 --   error_code      Count only dead letters with this code. An empty text means dead letters without a code.
 --   fingerprint     Count only dead letters with this fingerprint.
 --   status          Count only dead letters with this status. all means every status; NULL means pending and approved.
--- Result: The number of dead letters.
 -- Errors: 22023 (unknown class or status).
+-- Example: SELECT queen.dlq_count('orders', failure_class => 'transient');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_count(
@@ -26,8 +26,5 @@ CREATE FUNCTION queen.dlq_count(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_count';
 
-COMMENT ON FUNCTION queen.dlq_count(text, text, text, text, text, text) IS
-'Counts the dead letters that match a filter.
-Example: SELECT queen.dlq_count(''orders'', failure_class => ''transient'');';
 REVOKE ALL ON FUNCTION queen.dlq_count(text, text, text, text, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_count(text, text, text, text, text, text) TO queen_viewer, queen_sidecar;

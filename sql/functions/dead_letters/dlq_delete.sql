@@ -1,4 +1,4 @@
--- queen.dlq_delete: deletes all dead letters of one message.
+-- Deletes the dead letters of one message, for all consumer groups. Returns their number.
 --
 -- Each consumer group can have its own dead letter of a message. To delete only one dead letter, use
 -- queen.dlq_delete_row.
@@ -6,7 +6,7 @@
 -- Arguments:
 --   partition_id    Partition of the message.
 --   transaction_id  Transaction id of the message.
--- Result: The number of deleted dead letters.
+-- Example: SELECT queen.dlq_delete(partition_id, transaction_id) FROM queen.dlq('orders') WHERE error = 'test';
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
@@ -14,8 +14,5 @@ CREATE FUNCTION queen.dlq_delete(partition_id uuid, transaction_id text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_dlq_delete';
 
-COMMENT ON FUNCTION queen.dlq_delete(uuid, text) IS
-'Deletes the dead letters of one message, for all consumer groups. Returns their number.
-Example: SELECT queen.dlq_delete(partition_id, transaction_id) FROM queen.dlq(''orders'') WHERE error = ''test'';';
 REVOKE ALL ON FUNCTION queen.dlq_delete(uuid, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_sidecar;

@@ -1,10 +1,10 @@
--- queen.dlq_delete_row: deletes one dead letter.
+-- Deletes one dead letter. Returns 1, or 0 if there is none with this id.
 --
 -- The message itself stays in its partition until retention removes it.
 --
 -- Arguments:
 --   dlq_id  Id of the dead letter.
--- Result: The number of deleted dead letters: 1, or 0 if the dead letter does not exist.
+-- Example: SELECT queen.dlq_delete_row(id) FROM queen.dlq('orders', max_rows => 1);
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted row, until the transaction ends.
 CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
@@ -12,8 +12,5 @@ CREATE FUNCTION queen.dlq_delete_row(dlq_id uuid)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_dlq_delete_row';
 
-COMMENT ON FUNCTION queen.dlq_delete_row(uuid) IS
-'Deletes one dead letter. Returns 1, or 0 if there is none with this id.
-Example: SELECT queen.dlq_delete_row(id) FROM queen.dlq(''orders'', max_rows => 1);';
 REVOKE ALL ON FUNCTION queen.dlq_delete_row(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;

@@ -1,19 +1,25 @@
--- queen.dlq_discard: marks dead letters as discarded, which means that they will not be replayed.
+-- Marks dead letters as discarded, which means that they will not be replayed. They stay stored. Returns their number.
 --
--- Discarded dead letters stay stored. The audit log gets one entry for each discarded dead letter. If the call has a
--- filter, the audit log also gets the entry discarded_by_filter with the number of discarded dead letters.
+-- Lists leave them out by default. The audit log gets an entry for each, and with a filter also the entry
+-- discarded_by_filter with their number. The causes are:
+-- - obsolete: the business no longer needs the effect of the message.
+-- - superseded: a later message had the same effect, or reversed it.
+-- - test: it was sent for a test.
+-- - malformed: it cannot be read, and must not be repaired.
+-- - satisfied: your data shows that it has had its effect.
+-- - unlawful: it must not be processed, for legal reasons.
 --
 -- Arguments:
 --   ids      The dead letters to discard. The call ignores ids of dead letters that do not exist, or are already
 --            replayed or discarded.
---   cause    Why the messages are not needed: obsolete, superseded, test, malformed, satisfied or unlawful.
+--   cause    Why the messages are not needed.
 --   note     An explanation for the audit log, which must not be blank.
 --   filter   Pass a filter instead of ids to discard all pending dead letters that match. The keys are the same as in
 --            the filter of queen.dlq_plan. Dead letters that are approved for a replay do not match.
 --   dry_run  If true, only return the number of dead letters that match, and change nothing.
--- Result: The number of discarded dead letters.
 -- Errors: 22023 (unknown cause, blank note, both or neither of ids and filter, or invalid filter); QN025 (the filter
 --         matches more than 1000000 dead letters).
+-- Example: SELECT queen.dlq_discard(cause => 'test', note => 'sent by the load test', filter => '{"queue": "orders"}', dry_run => true);
 -- Tables: queen.dlq_tally (read); queen.dead_letter_record (updated); queen.dlq_event (written).
 -- Locks: The dead letters, until the transaction ends.
 CREATE FUNCTION queen.dlq_discard(
@@ -92,8 +98,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) IS
-'Marks dead letters as discarded, which means that they will not be replayed. They stay stored. Returns their number.
-Example: SELECT queen.dlq_discard(cause => ''test'', note => ''sent by the load test'', filter => ''{"queue": "orders"}'', dry_run => true);';
 REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;

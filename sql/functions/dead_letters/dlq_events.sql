@@ -1,8 +1,12 @@
--- queen.dlq_events: reads the audit log of dead letters.
+-- Reads the audit log of dead letters: who changed dead letters, groups and queues, how, when and why.
 --
 -- The function returns the oldest entries first, unless newest_first is true. To read new entries repeatedly, pass the
 -- highest seq that you have read as after_seq. An entry gets its seq before its transaction commits, so an entry of a
 -- long transaction can appear after entries with a higher seq.
+--
+-- The log has every replay, repair, discard and deletion of dead letters, every pause, seek and drop of a group,
+-- dropped queues, cancelled messages, and changes of options for dead letters or retention. No role can change or
+-- delete an entry. docs/guides/dead-letters.md lists the actions.
 --
 -- Arguments:
 --   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned
@@ -21,6 +25,7 @@
 --   action        Return only entries with this action.
 -- Result: One row for each entry.
 -- Errors: 22023 (max_rows is negative).
+-- Example: SELECT at, actor, action, detail FROM queen.dlq_events('orders', newest_first => true, records => false);
 -- Tables: queen.dlq_event (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_events(
@@ -73,8 +78,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) IS
-'Reads the audit log of dead letters: who changed dead letters, groups and queues, how, when and why.
-Example: SELECT at, actor, action, detail FROM queen.dlq_events(''orders'', newest_first => true, records => false);';
 REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;

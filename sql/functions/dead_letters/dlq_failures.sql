@@ -1,4 +1,4 @@
--- queen.dlq_failures: lists the failures that dead letters have in common, those with the most dead letters first.
+-- Lists the failures that dead letters have in common, with their number, times and newest error.
 --
 -- The function counts with the table dlq_tally, so its cost depends on the number of failures, and not on the number of
 -- dead letters. Only with `from` or `to`, it reads an index entry for each dead letter in that time.
@@ -17,6 +17,7 @@
 -- Result: One row for each queue, consumer group, class, code and fingerprint that has selected dead letters. The columns
 --         pending, approved, replayed and discarded count the dead letters with any status.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue,
 --         queen.dlq_event (read).
 -- Locks: The call never waits for a lock.
@@ -137,8 +138,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) IS
-'Lists the failures that dead letters have in common, with their number, times and newest error.
-Example: SELECT queue, consumer_group, pending, error FROM queen.dlq_failures(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;

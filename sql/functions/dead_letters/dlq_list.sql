@@ -1,7 +1,7 @@
--- queen.dlq_list: lists the dead letters that match a filter, page by page.
+-- Lists the dead letters that match a filter, newest failure first, page by page.
 --
--- The function returns the dead letters with the newest failures first, in a stable order. The cost of a page does not
--- depend on the number of dead letters.
+-- The order is stable. The cost of a page grows with the number of different failures, but not with the number of dead
+-- letters.
 --
 -- Arguments:
 --   queue           Return only dead letters of this queue.
@@ -18,6 +18,7 @@
 -- Result: The dead letters. If the queue's option deadLetterPayload has encrypted a payload, the function decrypts it
 --         for roles that may call queen.dlq_move_v1, and redacts it for other roles.
 -- Errors: 22023 (unknown class or status, invalid value of after, or negative max_rows).
+-- Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list('orders', failure_class => 'poison');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_list(
@@ -37,8 +38,5 @@ CREATE FUNCTION queen.dlq_list(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_dlq_list';
 
-COMMENT ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) IS
-'Lists the dead letters that match a filter, newest failure first, page by page.
-Example: SELECT queue, failure_class, error_code, error, page_cursor FROM queen.dlq_list(''orders'', failure_class => ''poison'');';
 REVOKE ALL ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;

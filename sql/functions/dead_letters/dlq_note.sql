@@ -1,4 +1,4 @@
--- queen.dlq_note: adds a note to a failure that dead letters have in common, for other people who work on it.
+-- Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
 --
 -- The function queen.dlq_failures returns the newest note of each failure. The audit log keeps all notes.
 --
@@ -8,6 +8,7 @@
 --   fingerprint     Fingerprint of the failure.
 --   note            The note, at most 2000 characters. An empty note removes the last one.
 -- Errors: QN027 (there is no dead letter with this queue, consumer group and fingerprint); 22023 (note is NULL or too long).
+-- Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, 'looking into it') FROM queen.dlq_failures() LIMIT 1;
 -- Tables: queen.dlq_tally (read); queen.dlq_event (written).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_note(queue text, consumer_group text, fingerprint text, note text)
@@ -30,8 +31,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_note(text, text, text, text) IS
-'Adds a note to a failure that dead letters have in common, for other people who work on it. dlq_failures returns it.
-Example: SELECT queen.dlq_note(queue, consumer_group, fingerprint, ''looking into it'') FROM queen.dlq_failures() LIMIT 1;';
 REVOKE ALL ON FUNCTION queen.dlq_note(text, text, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_note(text, text, text, text) TO queen_operator, queen_sidecar;

@@ -1,12 +1,13 @@
--- queen.dlq_purge: deletes all dead letters of a queue.
+-- Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
 --
--- The queue name is required, so no call can delete the dead letters of all queues.
+-- It deletes them whatever their status is. The queue is required, so no call can delete the dead letters of all
+-- queues.
 --
 -- Arguments:
 --   queue           Queue name.
 --   consumer_group  Delete only dead letters of this consumer group.
--- Result: The number of deleted dead letters.
 -- Errors: QN001 (invalid name).
+-- Example: SELECT queen.dlq_purge('orders', 'billing');
 -- Tables: queen.dead_letter_record (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
@@ -14,8 +15,5 @@ CREATE FUNCTION queen.dlq_purge(queue text, consumer_group text DEFAULT NULL)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_dlq_purge';
 
-COMMENT ON FUNCTION queen.dlq_purge(text, text) IS
-'Deletes all dead letters of a queue, or those of one of its consumer groups. Returns their number.
-Example: SELECT queen.dlq_purge(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_purge(text, text) TO queen_admin, queen_sidecar;

@@ -1,4 +1,8 @@
--- queen.dlq_stats: returns counts, ages and rates of dead letters, by queue and consumer group.
+-- Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
+--
+-- The sidecar exports these figures to Prometheus. The most important one for an alert is oldest_pending_seconds. A
+-- net_per_minute that stays above 0 means that dead letters arrive faster than people handle them, and a high
+-- exhaustion_rate that the failure is not transient.
 --
 -- Arguments:
 --   queue           Return only the row of this queue.
@@ -7,6 +11,7 @@
 -- Result: One row for each queue and consumer group that has dead letters, or has got new ones in the last
 --         window_minutes.
 -- Errors: 22023 (window_minutes is out of range).
+-- Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record, queen.queue (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_stats(
@@ -18,8 +23,5 @@ CREATE FUNCTION queen.dlq_stats(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_dlq_stats';
 
-COMMENT ON FUNCTION queen.dlq_stats(text, text, int) IS
-'Returns the number, age, rate and most frequent failures of dead letters, by queue and consumer group.
-Example: SELECT queue, consumer_group, pending, net_per_minute, owner FROM queen.dlq_stats(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_stats(text, text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_stats(text, text, int) TO queen_viewer, queen_sidecar;

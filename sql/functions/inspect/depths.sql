@@ -1,4 +1,4 @@
--- queen.depths: counts the messages of all queues and consumer groups by state.
+-- Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
 --
 -- The function reads each partition once for all groups, so it costs less than the views queues and consumer_groups
 -- together. The function always sees the latest committed state, even in a REPEATABLE READ transaction.
@@ -6,6 +6,7 @@
 -- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
 --         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
 --         partitions_with_messages counts partitions with a stored message.
+-- Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
@@ -17,8 +18,5 @@ CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partit
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths';
 
-COMMENT ON FUNCTION queen.depths() IS
-'Counts the messages of all queues (consumer_group is NULL) and of all consumer groups by state.
-Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;';
 REVOKE ALL ON FUNCTION queen.depths() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;

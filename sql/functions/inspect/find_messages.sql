@@ -1,4 +1,4 @@
--- queen.find_messages: finds stored messages by their transaction id or message id, in all partitions.
+-- Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
 --
 -- Arguments:
 --   id        Transaction id or message id.
@@ -8,6 +8,7 @@
 -- Result: partition_ids and offsets of the messages, for queen.messages_at. complete is false if the time was not enough for
 --         all partitions.
 -- Errors: 22023 (negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.transaction_id, queen.segment, queen.trimmed (read).
 -- Locks: None.
 CREATE FUNCTION queen.find_messages(
@@ -20,8 +21,5 @@ CREATE FUNCTION queen.find_messages(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
     AS 'MODULE_PATHNAME', 'queen_find_messages';
 
-COMMENT ON FUNCTION queen.find_messages(text, text, int, int) IS
-'Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
-Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
 REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;

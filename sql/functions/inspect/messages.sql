@@ -1,7 +1,8 @@
--- queen.messages: lists stored messages, newest first.
+-- Lists stored messages with their payloads, newest first, without consuming them.
 --
--- The function returns all stored messages, consumed or not. Its cost grows with the number of messages that it has to
--- decode, so pass a queue and a time range if many messages are stored.
+-- It returns all stored messages, consumed or not. Its cost grows with the number of messages that it decodes, and of
+-- partitions. So pass queue and "from" if many messages are stored, and partition or partition_ids if there are very
+-- many partitions.
 --
 -- Arguments:
 --   queue              Return only messages of this queue.
@@ -9,8 +10,8 @@
 --   "from"             Return only messages stored at or after this time.
 --   "to"               Return only messages stored before this time.
 --   status             Return only messages with this status: pending, processing, completed or dead_letter. A message
---                      is completed when all named consumer groups have settled it. The group __QUEUE_MODE__ counts
---                      only if there is no named group.
+--                      is completed when all named groups have settled it, including those that an open transaction is
+--                      creating. __QUEUE_MODE__ counts only if there is no named group.
 --   max_rows           Return at most this many rows. NULL means all. If the default limit leaves out messages, a
 --                      NOTICE says so.
 --   skip               Skip this many rows first.
@@ -27,6 +28,7 @@
 -- Result: One row for each message.
 -- Errors: 22023 (unknown status, or invalid after, or negative max_rows, skip, max_payload_bytes or payload_chars); QN011 (damaged segment); QN012
 --         (unknown segment format).
+-- Example: SELECT * FROM queen.messages('orders', "from" => now() - interval '1 hour') WHERE payload @> '{"id": 1}';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.dead_letter_record (read).
 -- Locks: None.
@@ -49,8 +51,5 @@ CREATE FUNCTION queen.messages(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 200
     AS 'MODULE_PATHNAME', 'queen_messages';
 
-COMMENT ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) IS
-'Lists stored messages with their payloads, newest first, without consuming them.
-Example: SELECT * FROM queen.messages(''orders'', "from" => now() - interval ''1 hour'') WHERE payload @> ''{"id": 1}'';';
 REVOKE ALL ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;

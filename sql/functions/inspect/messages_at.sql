@@ -1,4 +1,4 @@
--- queen.messages_at: returns the messages with these offsets.
+-- Returns the messages with these partition ids and offsets, without consuming them.
 --
 -- Use this function to read the messages that queen.search_messages, queen.find_messages or queen.tail_messages has found.
 --
@@ -13,6 +13,7 @@
 -- Result: One row for each message that exists, in no particular order.
 -- Errors: 22023 (the arrays are NULL or have different lengths, or payload_chars or max_payload_bytes is negative); QN011 (damaged segment);
 --         QN012 (unknown segment format).
+-- Example: SELECT m.* FROM queen.find_messages('order-1') f, queen.messages_at(f.partition_ids, f.offsets) m;
 -- Tables: queen.queue, queen.partition, queen.segment, queen.subscription, queen.cursor, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.messages_at(
@@ -27,8 +28,5 @@ CREATE FUNCTION queen.messages_at(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_messages_at';
 
-COMMENT ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) IS
-'Returns the messages with these partition ids and offsets, without consuming them.
-Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
 REVOKE ALL ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;

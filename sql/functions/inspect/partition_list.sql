@@ -1,4 +1,4 @@
--- queen.partition_list: lists the partitions of a queue, page by page.
+-- Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
 --
 -- The cost of a page that is sorted by name does not depend on the number of partitions. In contrast, the views
 -- partitions and group_partitions compute all partitions of the queue before they return the first partition.
@@ -18,6 +18,7 @@
 --                   max_rows and prefix.
 -- Result: The partitions, with the columns of the views partitions and group_partitions.
 -- Errors: 22023 (queue is NULL, unknown sort, after with a sort other than name, or negative max_rows).
+-- Example: SELECT partition, pending FROM queen.partition_list('orders', after => 'customer-17', max_rows => 100);
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.partition_list(
@@ -35,8 +36,5 @@ CREATE FUNCTION queen.partition_list(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_partition_list';
 
-COMMENT ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) IS
-'Lists the partitions of a queue page by page, sorted by name, last write or oldest unsettled message.
-Example: SELECT partition, pending FROM queen.partition_list(''orders'', after => ''customer-17'', max_rows => 100);';
 REVOKE ALL ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.partition_list(text, text, text, text, int, text, uuid[]) TO queen_viewer, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.rate: counts the messages of a queue by the time at which they were stored, for example for a plot.
+-- Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
 --
 -- The function reads neither payloads nor all messages, so it is fast on long queues. Its cost grows with the number of
 -- partitions and of buckets that have messages.
@@ -13,6 +13,7 @@
 --         is 0 if there were none, or if retention has deleted them.
 -- Errors: QN013 (no such queue); 22023 (an argument is NULL, since or until is infinite, bucket is shorter than 1 second,
 --         or the time range has more than 100000 buckets).
+-- Example: SELECT * FROM queen.rate('orders', now() - interval '1 day', '1 hour');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed (read).
 -- Locks: None.
 CREATE FUNCTION queen.rate(
@@ -25,8 +26,5 @@ CREATE FUNCTION queen.rate(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 10000 ROWS 60
     AS 'MODULE_PATHNAME', 'queen_rate';
 
-COMMENT ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) IS
-'Counts the messages of a queue by the time at which they were stored, for example for a plot. Fast on long queues.
-Example: SELECT * FROM queen.rate(''orders'', now() - interval ''1 day'', ''1 hour'');';
 REVOKE ALL ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) TO queen_viewer;

@@ -1,4 +1,4 @@
--- queen.search_messages: searches payloads for a limited time, newest messages first.
+-- Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
 --
 -- Arguments:
 --   condition  Find messages for which the first result of this JSON path is neither missing nor false nor null.
@@ -16,6 +16,7 @@
 --         next is NULL if the search has reached the last message.
 -- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
 --         segment format).
+-- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
 CREATE FUNCTION queen.search_messages(
@@ -34,8 +35,5 @@ CREATE FUNCTION queen.search_messages(
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000
     AS 'MODULE_PATHNAME', 'queen_search_messages';
 
-COMMENT ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) IS
-'Searches payloads with a JSON path for a limited time, newest messages first. messages_at returns the messages.
-Example: SELECT m.* FROM queen.search_messages(''$.id == 1'', ''orders'') s, queen.messages_at(s.partition_ids, s.offsets) m;';
 REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;

@@ -1,34 +1,40 @@
--- queen.status: returns current problems, and how far the consumer groups are behind.
+-- Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
+--
+-- The kinds of problems under attention are:
+-- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
+-- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
+--   (new ones, over the last ten minutes), owner and runbook.
+-- - paused: a paused consumer group; also `by`.
+-- - approval: a replay plan that another person than `by` must approve; also planId and expiresAt.
+-- - canary_done: a replay plan that has replayed its canary, and that a person must continue; also planId, `by` and
+--   expiresAt.
+-- - redelivered: messages that were delivered 5 times without an answer, in a queue without maxDeliveries. In an
+--   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
+--   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
+--   retries or partitions.
+-- - behind: a consumer group that has not processed a message for more than 5 minutes; since is the time of this
+--   message.
+-- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads.
+-- - unprotected: a queue whose newest dead letters are less protected than its option deadLetterPayload demands.
+-- - lost_hints: maintenance has found due messages that were hidden from pops; count says how often.
+-- - added_column: a column that an administrator has added to a table of queen; text has the remedy.
 --
 -- Arguments:
 --   max_groups  Return at most this many consumer groups. NULL returns all.
 -- Result: {"at", "totals", "attention", "groups", "more"}.
---         totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are those of
---         the slowest consumer group in each partition. stored and settled count all messages since the partitions were
---         created, so the differences between two calls are the messages that were pushed and processed in between.
---         attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of each kind, but
---         up to 50 plans. The kinds are:
---           held_back     background work waits for a restore, or this is a logical subscriber; text has cause and remedy
---           no_worker_slot  no background worker can start, because all max_worker_processes are in use
---           dead_letters  pending and approved dead letters with the same failure; also fingerprint, class, code, perMinute
---                         (new ones, over the last ten minutes), owner and runbook
---           paused        a paused consumer group; also by
---           approval      a replay plan that another person than `by` must approve; also planId and expiresAt
---           canary_done   a replay plan that has replayed its canary, and that a person must continue; also planId, by and expiresAt
---           redelivered   messages that were delivered 5 times without an answer, in a queue without maxDeliveries; also
---                         partitionId, offset and deliveries of the worst one; text has the remedy. Only the 50 groups
---                         that are furthest behind are searched, and in each the first 200 leases, retries or partitions
---           behind        a consumer group that has not processed a message for more than 5 minutes; since is the time of this
---                         message
---           no_reader     a queue with messages for more than 5 minutes that no consumer group reads
---           unprotected   a queue whose newest dead letters are less protected than its option deadLetterPayload demands
---           lost_hints    maintenance has found due messages that were hidden from pops; count says how often
---           added_column  a column that an administrator has added to a table of queen; text has the remedy
---         groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first the paused
---         groups, and then those that are furthest behind. behindSeconds is the age of the oldest message that the group has
---         not processed. group is null for a queue with messages that no group reads.
---         more: the number of groups that are not in the list.
+--         - totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are
+--           those of the slowest consumer group in each partition. stored and settled count all messages since the
+--           partitions were created, so the differences between two calls are the messages that were pushed and
+--           processed in between.
+--         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
+--           each kind, but up to 50 plans.
+--         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first
+--           the paused groups, and then those that are furthest behind. behindSeconds is the age of the oldest message
+--           that the group has not processed. group is null for a queue with messages that no group reads.
+--         - more: the number of groups that are not in the list.
 -- Errors: None.
+-- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
 -- Tables: Those of depths and dlq_failures; queen.replay_plan, queen.replay_item, queen.dlq_event, queen.ready (read).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.status(max_groups int DEFAULT 200)
@@ -164,8 +170,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.status(int) IS
-'Returns current problems (dead letters, paused groups, replay plans, groups that are behind), and how far each group is.
-Example: SELECT a ->> ''kind'' AS kind, a ->> ''queue'' AS queue, a ->> ''count'' AS count FROM json_array_elements(queen.status() -> ''attention'') a;';
 REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;

@@ -1,6 +1,7 @@
--- queen.background_problems: returns what keeps background work from running. Internal: queen.status calls this function.
+-- Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
 --
 -- Result: One row for each problem. kind is held_back or no_worker_slot, and problem gives the cause and the remedy.
+-- Example: SELECT * FROM queen.background_problems();
 -- Tables: Those of queen.hold_reason.
 -- Locks: None.
 CREATE FUNCTION queen.background_problems()
@@ -8,7 +9,4 @@ CREATE FUNCTION queen.background_problems()
     LANGUAGE c VOLATILE PARALLEL UNSAFE ROWS 1
     AS 'MODULE_PATHNAME', 'queen_background_problems';
 
-COMMENT ON FUNCTION queen.background_problems() IS
-'Part of status: returns what keeps housekeeping, scheduled messages and replays from running.
-Example: SELECT * FROM queen.background_problems();';
 REVOKE ALL ON FUNCTION queen.background_problems() FROM PUBLIC;

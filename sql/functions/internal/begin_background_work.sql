@@ -1,7 +1,7 @@
--- queen.begin_background_work: returns whether background work may run in this transaction. Internal: queen.record_counts
--- calls this function.
+-- Part of record_counts: returns whether background work may run in this transaction.
 --
 -- Result: false during a restore, and on a logical subscriber.
+-- Example: SELECT queen.begin_background_work();
 -- Tables: Those of queen.hold_reason.
 -- Locks: After true, a restore waits until the transaction ends.
 CREATE FUNCTION queen.begin_background_work()
@@ -9,7 +9,4 @@ CREATE FUNCTION queen.begin_background_work()
     LANGUAGE c VOLATILE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'queen_begin_background_work';
 
-COMMENT ON FUNCTION queen.begin_background_work() IS
-'Part of record_counts: returns whether background work may run in this transaction.
-Example: SELECT queen.begin_background_work();';
 REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;

@@ -1,9 +1,9 @@
--- queen.compatibility_changed: makes all sessions read queen.compatible_release again after the commit. Internal: only
--- the trigger of that table calls this function.
+-- Part of the table compatible_release: tells all sessions that it has changed.
 --
 -- The trigger also fires for a row that a restore or logical replication brings.
 --
 -- Errors: None.
+-- Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.compatibility_changed()
@@ -11,9 +11,6 @@ CREATE FUNCTION queen.compatibility_changed()
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_compatibility_changed';
 
-COMMENT ON FUNCTION queen.compatibility_changed() IS
-'Part of the table compatible_release: tells all sessions that it has changed.
-Example: SELECT queen.set_compatibility(NULL);  -- fires the trigger';
 REVOKE ALL ON FUNCTION queen.compatibility_changed() FROM PUBLIC;
 
 CREATE TRIGGER compatibility_changed AFTER INSERT OR UPDATE OR DELETE ON queen.compatible_release

@@ -1,4 +1,4 @@
--- queen.depth: counts the messages of a queue by state. The views queues and consumer_groups use this function.
+-- Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
 --
 -- The function reads the last offset of each partition and the group's cursor (its position) there, but no messages.
 -- The function always sees the latest committed state, even in a REPEATABLE READ transaction.
@@ -9,6 +9,7 @@
 --           uses the slowest named group. If no named group reads the partition, the function uses __QUEUE_MODE__, the
 --           group of consumers that do not name a group. If no group reads the partition, all messages are pending.
 -- Result: The same counts as in the views. All counts are NULL if the queue belongs to another tenant.
+-- Example: SELECT pending FROM queen.depth(1, NULL);
 -- Tables: queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
@@ -18,8 +19,5 @@ CREATE FUNCTION queen.depth(of_qid bigint, of_gid bigint, OUT partitions bigint,
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_depth';
 
-COMMENT ON FUNCTION queen.depth(bigint, bigint) IS
-'Part of the views queues and consumer_groups: counts the messages of a queue by state, in total or for one consumer group.
-Example: SELECT pending FROM queen.depth(1, NULL);';
 REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.depth(bigint, bigint) TO queen_viewer, queen_sidecar;

@@ -1,10 +1,10 @@
--- queen.dlq_event_refuse: refuses to change or delete entries of the audit log. Internal: only the trigger of table
--- queen.dlq_event calls this function.
+-- Part of the table dlq_event: refuses to change or delete entries of the audit log.
 --
 -- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
 -- Only a superuser can drop the trigger.
 --
 -- Errors: The function always raises 42501.
+-- Example: DELETE FROM queen.dlq_event;  -- is refused
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_event_refuse()
@@ -17,9 +17,6 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_event_refuse() IS
-'Part of the table dlq_event: refuses to change or delete entries of the audit log.
-Example: DELETE FROM queen.dlq_event;  -- is refused';
 REVOKE ALL ON FUNCTION queen.dlq_event_refuse() FROM PUBLIC;
 
 CREATE TRIGGER dlq_event_append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON queen.dlq_event

@@ -1,5 +1,4 @@
--- queen.dlq_overtaken: part of other functions. Returns the dead letters whose consumer group has already processed later
--- messages of the same partition, so that a replay breaks the order of the partition.
+-- Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
 --
 -- The later messages are those between the dead letter and the last message that the group has settled. Messages that are
 -- themselves dead letters of the group are not counted, unless they were replayed. Messages that the group has skipped are
@@ -8,6 +7,7 @@
 -- Arguments:
 --   ids  Ids of dead letters.
 -- Result: The id of each of these dead letters that has later messages, and their number.
+-- Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;
 -- Tables: queen.dead_letter_record, and those of the view stored_position (read). Reads all dead letters of the
 --         partitions, once.
 -- Locks: None.
@@ -41,7 +41,4 @@ CREATE FUNCTION queen.dlq_overtaken(ids uuid[])
     SELECT d.id, d.later FROM dead d WHERE d.later > 0 AND d.is_chosen
 $$;
 
-COMMENT ON FUNCTION queen.dlq_overtaken(uuid[]) IS
-'Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
-Example: SELECT o.later FROM queen.dlq_overtaken(ARRAY(SELECT id FROM queen.dead_letter_record)) o;';
 REVOKE ALL ON FUNCTION queen.dlq_overtaken(uuid[]) FROM PUBLIC;

@@ -1,17 +1,15 @@
--- queen.dlq_payload: returns the decrypted payload of a dead letter. Internal: no role may call this function.
+-- Part of other functions: returns the decrypted payload of a dead letter.
 --
 -- Arguments:
 --   payload       The payload as the dead letter stores it.
 --   is_encrypted  Whether the stored bytes are encrypted.
 -- Result: payload_text is the payload, or the stored text if it cannot be decrypted. payload_json is the payload as
 --         jsonb, or NULL if the payload cannot be decrypted or jsonb cannot represent it.
+-- Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.dlq_payload(payload bytea, is_encrypted boolean, OUT payload_text text, OUT payload_json jsonb)
     LANGUAGE c STABLE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'queen_dlq_payload';
 
-COMMENT ON FUNCTION queen.dlq_payload(bytea, boolean) IS
-'Part of other functions: returns the decrypted payload of a dead letter.
-Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;

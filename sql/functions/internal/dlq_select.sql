@@ -1,4 +1,4 @@
--- queen.dlq_select: returns the pending dead letters that a plan or a discard covers. Internal: no role may call it.
+-- Part of other functions: returns the pending dead letters that match a filter.
 --
 -- Arguments:
 --   of_tenant    Tenant of the dead letters.
@@ -11,6 +11,7 @@
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
 -- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key).
+-- Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, '{"queue": "orders"}', 100);
 -- Tables: queen.dlq_tally, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_select(of_tenant uuid, ids uuid[], filter jsonb, max_records int)
@@ -86,7 +87,4 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) IS
-'Part of other functions: returns the pending dead letters that match a filter.
-Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, ''{"queue": "orders"}'', 100);';
 REVOKE ALL ON FUNCTION queen.dlq_select(uuid, uuid[], jsonb, int) FROM PUBLIC;

@@ -1,10 +1,10 @@
--- queen.hold_reason: looks for signs that the extension's tables are filled from elsewhere. Internal: only
--- src/tables/hold.rs calls this function.
+-- Part of background work: looks for signs of a restore or of a logical subscription.
 --
 -- The function is VOLATILE so that it sees each COPY that has committed before the caller got its lock.
 --
 -- Result: No row, or one. sign is subscription (subject is its name), tables (subject lists those that a restore has not
 --         loaded yet) or sequence (subject is one that is behind the stored ids).
+-- Example: SELECT * FROM queen.hold_reason();
 -- Tables: queen.restored_table, queen.queue, queen.partition, queen.subscription, queen.dlq_event, queen.cursor,
 --         queen.parallel_cursor, queen.delivery (read).
 -- Locks: None.
@@ -67,7 +67,4 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.hold_reason() IS
-'Part of background work: looks for signs of a restore or of a logical subscription.
-Example: SELECT * FROM queen.hold_reason();';
 REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;

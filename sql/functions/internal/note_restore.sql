@@ -1,10 +1,10 @@
--- queen.note_restore: records that a restore loads a table. Internal: only triggers of the extension's tables call this
--- function.
+-- Part of the extension's tables: records which of them a restore has loaded. A trigger function, not to be called.
 --
 -- pg_dump writes a COPY for each table, even for an empty one. The record commits with the table's rows, so hold_reason can
 -- tell which tables are still missing. If the table has a record already, another restore has begun, and all records are
 -- deleted first.
 --
+-- Example: SELECT name FROM queen.restored_table;
 -- Tables: queen.restored_table (written, deleted from).
 -- Locks: Waits for running background work, and keeps new work from starting until the transaction ends.
 CREATE FUNCTION queen.note_restore()
@@ -12,9 +12,6 @@ CREATE FUNCTION queen.note_restore()
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_note_restore';
 
-COMMENT ON FUNCTION queen.note_restore() IS
-'Part of the extension''s tables: records which of them a restore has loaded. A trigger function, not to be called.
-Example: SELECT name FROM queen.restored_table;';
 REVOKE ALL ON FUNCTION queen.note_restore() FROM PUBLIC;
 
 -- Each table that hold_reason waits for has this trigger. The condition leaves out queen's own inserts, also those during a

@@ -1,5 +1,4 @@
--- queen.offset_before: returns the offset of the last message in a partition that was stored before a given time. The
--- views use this function.
+-- Part of the views: returns the offset of the last message of a partition that was stored before a given time.
 --
 -- The views call the function for consumer groups that have not popped from the partition yet. The function uses binary
 -- search, because storage times rise with the offsets. With a subquery instead of a function, the planner would expect
@@ -11,6 +10,7 @@
 --   high      Offset of a later message that was stored at or after start_at.
 --   start_at  The given time.
 -- Result: The offset of this message, or low if the partition belongs to another tenant.
+-- Example: SELECT queen.offset_before(1, -1, 100, now());
 -- Tables: queen.segment, queen.partition, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.offset_before(of_pid bigint, low bigint, high bigint, start_at timestamptz)
@@ -41,8 +41,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
-'Part of the views: returns the offset of the last message of a partition that was stored before a given time.
-Example: SELECT queen.offset_before(1, -1, 100, now());';
 REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;

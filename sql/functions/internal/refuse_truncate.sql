@@ -1,10 +1,10 @@
--- queen.refuse_truncate: refuses TRUNCATE of the extension's tables. Internal: only triggers of the extension's tables
--- call this function.
+-- Part of the extension's tables: refuses TRUNCATE, because consumer groups would skip new messages afterwards.
 --
 -- After a TRUNCATE, the offsets of new messages would start at 0 again. Consumer groups would skip the new messages,
 -- because the cursors (positions) of the groups are already at higher offsets.
 --
 -- Errors: The function always raises 0A000.
+-- Example: TRUNCATE queen.segment;  -- is refused
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.refuse_truncate()
@@ -20,9 +20,6 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.refuse_truncate() IS
-'Part of the extension''s tables: refuses TRUNCATE, because consumer groups would skip new messages afterwards.
-Example: TRUNCATE queen.segment;  -- is refused';
 REVOKE ALL ON FUNCTION queen.refuse_truncate() FROM PUBLIC;
 
 -- The audit log, queen.dlq_event, has its own trigger (dlq_event_refuse.sql).

@@ -1,5 +1,4 @@
--- queen.replay_canary: returns the outcomes of a replay plan's canary, which are its first messages. Internal: no role
--- may call this function.
+-- Part of other functions: returns the outcomes of the first messages of a replay plan.
 --
 -- The function reports what the consumer group of each dead letter has done with the replayed message. A message that
 -- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed.
@@ -9,6 +8,7 @@
 --   size  Number of messages in the canary.
 -- Result: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain", "settled",
 --         "stillPending"}; the sum of replayed and duplicate is the sum of failedAgain, settled and stillPending.
+-- Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;
 -- Tables: queen.replay_item, queen.dead_letter_record, queen.partition, queen.cursor and others (read).
 -- Locks: None.
 CREATE FUNCTION queen.replay_canary(id uuid, size int)
@@ -50,7 +50,4 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
       FROM seen
 $$;
 
-COMMENT ON FUNCTION queen.replay_canary(uuid, int) IS
-'Part of other functions: returns the outcomes of the first messages of a replay plan.
-Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;

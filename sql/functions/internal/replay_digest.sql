@@ -1,11 +1,11 @@
--- queen.replay_digest: returns a hash of everything that a replay plan decides. Internal: no role may call this
--- function.
+-- Part of other functions: returns a hash of everything that a replay plan decides.
 --
 -- Arguments:
 --   plan  The row of the replay plan.
 --   ids   The ids of the plan's dead letters, in order.
 -- Result: A SHA-256 hash of the plan's settings and dead letters. The hash shows whether the plan was changed after its
 --         approval.
+-- Example: SELECT queen.replay_digest(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
@@ -23,7 +23,4 @@ CREATE FUNCTION queen.replay_digest(plan queen.replay_plan, ids uuid[])
             array_to_string($2, ',')), 'UTF8')), 'hex')
 $$;
 
-COMMENT ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) IS
-'Part of other functions: returns a hash of everything that a replay plan decides.
-Example: SELECT queen.replay_digest(p, ARRAY[]::uuid[]) FROM queen.replay_plan p;';
 REVOKE ALL ON FUNCTION queen.replay_digest(queen.replay_plan, uuid[]) FROM PUBLIC;

@@ -1,11 +1,11 @@
--- queen.replay_failed_again: records in replay plans that a replayed message has failed again, when the new dead letter
--- is deleted. Internal: only a trigger of queen.dead_letter_record calls this function.
+-- Part of queen.dead_letter_record: records in replay plans that a replayed message has failed again. Only a trigger calls it.
 --
 -- If a replayed message fails again, its new dead letter shows the failure. Before the dead letter of a replayed
 -- message is deleted or moved, the function stores the failure in the replay plans that have replayed the message.
 -- Without this, a plan could treat its canary as successful after a cleanup. The function finds the replay plans in the
 -- audit log.
 --
+-- Example: SELECT failed_again FROM queen.replay_item;
 -- Tables: queen.dlq_event (read), queen.replay_item (updated).
 -- Locks: The items of the plans, until the transaction ends.
 CREATE FUNCTION queen.replay_failed_again()
@@ -26,9 +26,6 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.replay_failed_again() IS
-'Part of queen.dead_letter_record: records in replay plans that a replayed message has failed again. Only a trigger calls it.
-Example: SELECT failed_again FROM queen.replay_item;';
 REVOKE ALL ON FUNCTION queen.replay_failed_again() FROM PUBLIC;
 
 CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_record

@@ -1,5 +1,4 @@
--- queen.verify_tables: compares the tables with their indexes and with each other. Internal: queen.verify calls this
--- function last.
+-- Part of verify: compares the tables with their indexes and with each other.
 --
 -- An index may be damaged, so the queries read the tables without indexes, except where they compare an index with its
 -- table. All queries see the same snapshot, so concurrent pushes, pops and acks cause no false reports.
@@ -8,6 +7,7 @@
 --   of_tenant  Check only queues of this tenant. Indexes are always checked completely.
 --   of_queue   Check only this queue.
 -- Result: The same as in queen.verify.
+-- Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);
 -- Tables: All tables of schema queen (read).
 -- Locks: None.
 CREATE FUNCTION queen.verify_tables(of_tenant uuid, of_queue text)
@@ -89,7 +89,4 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.verify_tables(uuid, text) IS
-'Part of verify: compares the tables with their indexes and with each other.
-Example: SELECT * FROM queen.verify_tables(queen.current_tenant(), NULL);';
 REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;

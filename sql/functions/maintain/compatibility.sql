@@ -1,7 +1,7 @@
--- queen.compatibility: returns the earlier release whose behaviour this database has.
+-- Returns '0.0.1' if this database has the behaviour of that release, and otherwise NULL.
 --
--- Result: '0.0.1', or NULL for the current behaviour.
 -- Errors: None.
+-- Example: SELECT queen.compatibility();
 -- Tables: queen.compatible_release (read).
 -- Locks: None.
 CREATE FUNCTION queen.compatibility()
@@ -9,8 +9,5 @@ CREATE FUNCTION queen.compatibility()
     LANGUAGE c STABLE PARALLEL UNSAFE
     AS 'MODULE_PATHNAME', 'queen_compatibility';
 
-COMMENT ON FUNCTION queen.compatibility() IS
-'Returns ''0.0.1'' if this database has the behaviour of that release, and otherwise NULL.
-Example: SELECT queen.compatibility();';
 REVOKE ALL ON FUNCTION queen.compatibility() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.compatibility() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;

@@ -1,10 +1,11 @@
--- queen.current_tenant: returns the tenant of this session.
+-- Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
 --
 -- Sessions see only the queues of their tenant. Use this function instead of current_setting(), because calling it
 -- loads the library, and PostgreSQL checks only then whether the session may set queen.tenant.
 --
 -- Result: The setting queen.tenant, or 00000000-0000-0000-0000-000000000001 if it is empty.
 -- Errors: 22P02 (the setting is not a UUID).
+-- Example: SELECT queen.current_tenant();
 -- Tables: None.
 -- Locks: None.
 CREATE FUNCTION queen.current_tenant()
@@ -12,8 +13,5 @@ CREATE FUNCTION queen.current_tenant()
     LANGUAGE c STABLE PARALLEL SAFE
     AS 'MODULE_PATHNAME', 'queen_current_tenant';
 
-COMMENT ON FUNCTION queen.current_tenant() IS
-'Returns the tenant of this session, which is the setting queen.tenant. A session sees only the queues of its tenant.
-Example: SELECT queen.current_tenant();';
 REVOKE ALL ON FUNCTION queen.current_tenant() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.current_tenant() TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;

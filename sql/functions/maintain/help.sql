@@ -1,12 +1,13 @@
--- queen.help: lists the functions and views of the extension by task, or describes one of them.
+-- Lists the functions and views of queen by task, or describes one of them.
 --
--- The texts are the comments of the functions and views, which \df+ and \dv+ also show.
+-- The texts are the comments of the functions and views, which `\df+` and `\dv+` also show.
 --
 -- Arguments:
 --   name  A function or view, for example push. NULL lists all of them. If there is no function or view with this name,
 --         the result lists those whose comment contains the word.
 -- Result: Lines of text. The description of a function has its arguments, its comment with an example, and the roles
 --         that may call it.
+-- Example: SELECT queen.help('push');
 -- Tables: None. The function reads PostgreSQL's catalog.
 -- Locks: None.
 CREATE FUNCTION queen.help(name text DEFAULT NULL)
@@ -56,23 +57,9 @@ BEGIN
     END LOOP;
 
     RETURN QUERY
+    -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer'),
-        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
-        (3, 'Look at queues and messages',
-            'status queue_status queues partitions partition_list consumer_groups group_partitions group_lag depths messages message '
-            'read search_messages find_messages tail_messages messages_at message_life message_groups find_names rate history'),
-        (4, 'Change queues and consumer groups',
-            'configure drop_queue seek seek_preview pause_group resume_group set_subscription drop_consumer_group'),
-        (5, 'Handle dead letters',
-            'dlq dlq_move_v1 dlq_delete dlq_delete_row dlq_purge dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions '
-            'dlq_repair dlq_discard dlq_events dlq_ancestry actor record_reveal'),
-        (6, 'Replay many dead letters',
-            'dlq_plan dlq_effect dlq_approve dlq_run dlq_plan_status dlq_plan_records dlq_widen dlq_pause_plan dlq_resume_plan dlq_cancel_plan '
-            'replay_plans run_replays'),
-        (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
-        (8, 'Maintain', 'verify maintain run_maintenance maintenance record_counts decode_segment oldest_transaction current_tenant '
-            'compatibility set_compatibility help')),
+        @TASKS@),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
     described(name, comment, acl) AS (
@@ -103,8 +90,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.help(text) IS
-'Lists the functions and views of queen by task, or describes one of them.
-Example: SELECT queen.help(''push'');';
 REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.help(text) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;

@@ -1,25 +1,21 @@
--- queen.maintain: applies retention and removes unused rows, for all queues of the session's tenant.
+-- Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
 --
--- The call deletes messages that are older than the retention period, deletes rows that are no longer needed, and
--- merges counters. queen also does this work by itself, in small steps (see queen.run_maintenance). So call this
--- function only if queen.automatic_maintenance is off, or to do all work at once. Pushes, pops and acks never wait for
--- the call, even if its transaction stays open. Like each automatic round, it also checks the next 1,000 partitions of
--- all tenants for lost delivery hints.
+-- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
+-- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
+-- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer
 --         needed) and processedForgotten (see queen.process_once). If another session is running maintenance, skipped
 --         is true, and the call has changed nothing. The same holds during a restore and on a logical subscriber, with a
 --         warning.
+-- Example: SELECT queen.maintain();
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
--- Locks: Pushes, pops and acks never wait for the locks of this call.
+-- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open.
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
     AS 'MODULE_PATHNAME', 'queen_maintain';
 
-COMMENT ON FUNCTION queen.maintain() IS
-'Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
-Example: SELECT queen.maintain();';
 REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.maintain() TO queen_admin, queen_sidecar;

@@ -1,9 +1,10 @@
--- queen.oldest_transaction: returns how long the transaction has been running that holds the oldest snapshot.
+-- Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
 --
 -- While a transaction holds a snapshot, vacuum cannot remove rows that were deleted since, so queen's tables grow. The
 -- function sees the transactions of all users, which the view pg_stat_activity hides from ordinary logins.
 --
 -- Result: The time since the transaction began. NULL if there is none.
+-- Example: SELECT queen.oldest_transaction();
 -- Locks: None.
 CREATE FUNCTION queen.oldest_transaction()
     RETURNS interval
@@ -19,8 +20,5 @@ CREATE FUNCTION queen.oldest_transaction()
      LIMIT 1
 $$;
 
-COMMENT ON FUNCTION queen.oldest_transaction() IS
-'Returns how long the transaction has been running that most keeps vacuum from removing deleted rows.
-Example: SELECT queen.oldest_transaction();';
 REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.oldest_transaction() TO queen_viewer, queen_sidecar;

@@ -1,36 +1,34 @@
--- queen.cancel: cancels a message, so that a consumer group does not process it.
+-- Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
 --
--- A message that no consumer has got is not delivered. If a consumer is processing the message, queen removes the message
--- from the consumer's lease: an acknowledgment has no effect any more, and queen.renew_leases tells the consumer to stop.
--- Other consumer groups are not affected.
---
--- If a transaction has popped the message and is still open, the call returns 'running' and changes nothing: the message
--- is delivered again if that transaction rolls back.
---
--- Commit soon after the call: until then, other consumers do not get the messages that were stored before this one.
+-- It works for scheduled messages, which it cancels for all groups, and in parallel partitions, where other groups
+-- still get the message. Commit soon: until then, the group does not get the earlier messages of the partition, and
+-- none at all if it has never popped.
 --
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
 --
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned.
---   consumer_group  Name of the consumer group. NULL means the group of consumers that do not name a group.
--- Result: 'cancelled'  The message was waiting, scheduled, or resting after a failure, and will not be processed.
---         'running'    A consumer is processing the message.
---         'done'       The group has completed the message, or it is a dead letter.
---         'unknown'    The queue has no such message, for example because retention has deleted it.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
+--                   groups.
+-- Result: The state of the message before the call.
+--         - cancelled: it was waiting, scheduled, or resting after a failure, and will not be delivered.
+--         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
+--           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
+--           message comes again after a rollback.
+--         - done: the group has completed it, or it is a dead letter.
+--         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
+--           first wait.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
 --         or consumer_group is NULL, and only named groups read the queue).
+-- Example: SELECT queen.cancel('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
 -- Tables: queen.timer, queen.parallel_cursor, queen.delivery, queen.ready, queen.subscription, queen.dlq_event (written).
--- Locks: The message, until the transaction ends. The call waits for transactions that are acknowledging or
---        cancelling it or one beside it.
+-- Locks: The message, until the transaction ends. The call waits for a transaction that has acknowledged or cancelled
+--        it or one beside it, or is moving the group, and for a single statement that has popped with auto_ack.
 CREATE FUNCTION queen.cancel(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_cancel';
 
-COMMENT ON FUNCTION queen.cancel(text, uuid, text) IS
-'Cancels a message for a consumer group. Returns cancelled, running, done or unknown.
-Example: SELECT queen.cancel(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
 REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator;

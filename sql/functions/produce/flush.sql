@@ -1,10 +1,11 @@
--- queen.flush: stores the messages that this transaction has pushed so far, instead of at commit.
+-- Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
+-- Keeps their partitions locked until the transaction ends.
 --
--- After the call, the transaction can read its own messages, and its commit is shorter. But the partitions stay locked
--- until the transaction ends, as after queen.push_batch.
+-- Afterwards the transaction can read its own messages, and its commit is shorter.
 --
 -- Result: The number of stored messages, without duplicates. The result is 0 if the transaction has pushed no message.
 -- Errors: QN009, QN010 (the queue is encrypted and there is no valid encryption key).
+-- Example: SELECT queen.flush();
 -- Tables: The same as in queen.push_batch.
 -- Locks: The same as in queen.push_batch.
 CREATE FUNCTION queen.flush()
@@ -12,9 +13,5 @@ CREATE FUNCTION queen.flush()
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_flush';
 
-COMMENT ON FUNCTION queen.flush() IS
-'Stores the messages that this transaction has pushed so far, instead of at commit. Returns their number.
-Keeps their partitions locked until the transaction ends.
-Example: SELECT queen.flush();';
 REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;

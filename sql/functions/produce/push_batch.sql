@@ -1,8 +1,8 @@
--- queen.push_batch: stores messages from a JSON array immediately instead of at commit.
+-- Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
+-- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
 --
--- The result has the offsets of the messages, and the function keeps payloads byte for byte. The partitions stay locked
--- until the transaction ends, so call this function in autocommit mode or just before the commit. Each call locks its
--- partitions in the same global order, so two calls of this function cannot deadlock.
+-- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
+-- several calls can.
 --
 -- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
 --
@@ -15,6 +15,7 @@
 --         queen.max_payload_bytes); QN004, QN005 (invalid or too long transaction id); QN008 (items is not an array of
 --         such objects); QN009, QN010 (the queue is encrypted and there is no valid encryption key); 22P02 (traceId is
 --         not a UUID). After an error, no message is stored.
+-- Example: SELECT * FROM queen.push_batch('[{"queue": "orders", "payload": {"id": 1}}]');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
 -- Locks: The rows of the partitions, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.push_batch(items json)
@@ -22,9 +23,5 @@ CREATE FUNCTION queen.push_batch(items json)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_push_batch';
 
-COMMENT ON FUNCTION queen.push_batch(json) IS
-'Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
-Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
-Example: SELECT * FROM queen.push_batch(''[{"queue": "orders", "payload": {"id": 1}}]'');';
 REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;

@@ -1,4 +1,4 @@
--- queen.push_many: stores several messages in one partition when the caller's transaction commits.
+-- Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
 --
 -- The call has the same effect as one queen.push for each payload.
 --
@@ -10,6 +10,7 @@
 --                    id is used.
 -- Result: One row for each payload, in order, as in queen.push.
 -- Errors: The same as in queen.push; 22023 (the arrays have different lengths).
+-- Example: SELECT * FROM queen.push_many('orders', ARRAY['{"id": 1}', '{"id": 2}']::jsonb[]);
 -- Tables: The same as in queen.push.
 -- Locks: The same as in queen.push.
 CREATE FUNCTION queen.push_many(
@@ -22,8 +23,5 @@ CREATE FUNCTION queen.push_many(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_push_many';
 
-COMMENT ON FUNCTION queen.push_many(text, jsonb[], text, text[]) IS
-'Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
-Example: SELECT * FROM queen.push_many(''orders'', ARRAY[''{"id": 1}'', ''{"id": 2}'']::jsonb[]);';
 REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;

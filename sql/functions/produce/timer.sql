@@ -1,4 +1,4 @@
--- queen.timer: returns a message that is scheduled for later, with its payload.
+-- Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
 --
 -- The view queen.timers lists scheduled messages without their payloads.
 --
@@ -9,6 +9,7 @@
 -- Result: The message, with the status scheduled. created_at is the time at which it will be stored. partition_id,
 --         offset and segment_offset are NULL. The whole row is NULL if no message is scheduled with this key.
 -- Errors: None.
+-- Example: SELECT payload FROM queen.timer('reminders', 'invoice-7');
 -- Tables: queen.timer, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT false)
@@ -16,8 +17,5 @@ CREATE FUNCTION queen.timer(queue text, timer_key text, redacted boolean DEFAULT
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_timer';
 
-COMMENT ON FUNCTION queen.timer(text, text, boolean) IS
-'Returns a message that is scheduled for later, or NULL if none is scheduled with this key.
-Example: SELECT payload FROM queen.timer(''reminders'', ''invoice-7'');';
 REVOKE ALL ON FUNCTION queen.timer(text, text, boolean) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;

@@ -1,12 +1,10 @@
--- queen.transaction: pushes and acknowledges messages in one call. Either all operations succeed, or none has an
--- effect.
+-- Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
+-- Requires both roles, queen_producer and queen_consumer.
 --
--- The function is for programs that use JSON, and that process messages of one queue and push the results to another
--- queue exactly once. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
+-- It is for programs that send JSON. In SQL, use queen.pop, queen.push and queen.ack in one transaction instead.
 --
--- If an operation fails, the call undoes all its operations and returns success false. A failed operation raises no
--- error, so the caller's transaction can continue. An operation also fails if it pushes a transaction id that the
--- partition already has.
+-- A failed operation raises no error, so the caller's transaction can continue. A push fails if it is a duplicate. An
+-- acknowledgment without leaseId looks for its lease among requiredLeases.
 --
 -- Arguments:
 --   operations  A JSON array of operations, or an object {"operations": [...], "requiredLeases": [...]}. An operation
@@ -17,6 +15,7 @@
 --         reason and error describe the cause.
 -- Errors: QN008 (operations has the wrong form, or its key kv is not empty); QN029 (invalid timers); 22023 (unknown
 --         status); 42501 (the caller does not have both roles, queen_producer and queen_consumer).
+-- Example: SELECT queen.transaction('[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]');
 -- Tables: The tables of queen.push_batch, queen.ack and queen.timers_json.
 -- Locks: First the timers, then the groups' cursors (their positions), then the destination partitions, each in
 --        ascending order, until the transaction ends.
@@ -25,9 +24,5 @@ CREATE FUNCTION queen.transaction(operations json)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
     AS 'MODULE_PATHNAME', 'queen_transaction';
 
-COMMENT ON FUNCTION queen.transaction(json) IS
-'Pushes and acknowledges messages in one call. If an operation fails, none has an effect, and success is false.
-Requires both roles, queen_producer and queen_consumer.
-Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
 REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;

@@ -1,10 +1,10 @@
--- queen.dlq_effect: tells what dead letters mean for the business, for example how many orders wait.
+-- Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
 --
--- The function passes the dead letters of each queue to the function that the queue's option deadLetterEffect names:
---   CREATE FUNCTION shop.effect(messages jsonb) RETURNS TABLE (label text, value text) … SECURITY DEFINER
--- messages is an array of {"id", "queue", "partition", "consumerGroup", "transactionId", "error", "failedAt", "payload"}. The
--- payload is null if jsonb cannot represent it, and redacted if the caller may not see it. The function must be SECURITY
--- DEFINER, so that it runs with the rights of its owner and not with those of the caller. It cannot write.
+-- It passes the dead letters of each queue to that queue's function, which has the form `shop.effect(messages jsonb)
+-- RETURNS TABLE (label text, value text)`. messages is an array of {"id", "queue", "partition", "consumerGroup",
+-- "transactionId", "error", "failedAt", "payload"}. The payload is null if jsonb cannot represent it, and redacted if
+-- the caller may not see it. The function must be SECURITY DEFINER, so that it runs with the rights of its owner and
+-- not with those of the caller. It cannot write.
 --
 -- Arguments:
 --   ids     The dead letters with these ids, as in queen.dlq_plan.
@@ -12,6 +12,7 @@
 -- Result: At most 10 rows of each function, which gets at most 10000 dead letters. No rows if no queue has the option.
 -- Errors: 42883 (the function does not exist); 42501 (it is not SECURITY DEFINER, or the caller may not call it); those of
 --         queen.dlq_plan for ids and filter; errors of the function itself.
+-- Example: SELECT * FROM queen.dlq_effect(filter => '{"queue": "orders"}');
 -- Tables: queen.dead_letter_record, queen.queue (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_effect(ids uuid[] DEFAULT NULL, filter jsonb DEFAULT NULL)
@@ -61,8 +62,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_effect(uuid[], jsonb) IS
-'Tells what dead letters mean for the business, with the functions that the queue option deadLetterEffect names.
-Example: SELECT * FROM queen.dlq_effect(filter => ''{"queue": "orders"}'');';
 REVOKE ALL ON FUNCTION queen.dlq_effect(uuid[], jsonb) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, queen_sidecar;

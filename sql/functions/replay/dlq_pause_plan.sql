@@ -1,4 +1,4 @@
--- queen.dlq_pause_plan: pauses a running replay plan.
+-- Pauses a running replay plan.
 --
 -- If the plan is moving a batch of messages, the call waits until this batch is finished. A batch has at most as many
 -- messages as the plan moves in a tenth of a second.
@@ -7,6 +7,7 @@
 --   plan_id  Id of the replay plan.
 -- Result: The same as in queen.dlq_plan_status.
 -- Errors: QN020 (no such plan); QN021 (the plan is not running); QN023 (the plan has expired).
+-- Example: SELECT queen.dlq_pause_plan(plan_id) FROM queen.replay_plans WHERE state = 'running';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
@@ -14,8 +15,5 @@ CREATE FUNCTION queen.dlq_pause_plan(plan_id uuid)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_pause_plan';
 
-COMMENT ON FUNCTION queen.dlq_pause_plan(uuid) IS
-'Pauses a running replay plan.
-Example: SELECT queen.dlq_pause_plan(plan_id) FROM queen.replay_plans WHERE state = ''running'';';
 REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;

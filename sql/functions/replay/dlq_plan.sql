@@ -1,8 +1,20 @@
--- queen.dlq_plan: plans a replay of dead letters.
+-- Plans a replay of dead letters: selects them, their destination and the rate. dlq_run starts the replay.
 --
--- The plan contains the dead letters that exist now. If a replayed message fails again, its new dead letter is not part
--- of the plan. The plan replays nothing until queen.dlq_run starts it. If one of the queues has the option
--- requireApproval, another person must first call queen.dlq_approve.
+-- The plan replays nothing until queen.dlq_run starts it. If one of its queues has the option requireApproval, even one
+-- that got it after the planning, another person must first call queen.dlq_approve.
+-- - Its list of dead letters never changes. If a replayed message fails again, the new dead letter is not in the plan,
+--   so no message is replayed in a loop.
+-- - An approval holds until expires_at, and only while dead letters, destination, rate, canary, reason and expiry are
+--   unchanged.
+-- - Each message is replayed once, even across a crash, because it is pushed and counted in one transaction. Its dead
+--   letter stays, with the status replayed. One that cannot be replayed is counted, and the plan goes on.
+-- - In each second, it replays at most 10 % more than rate. It uses this margin to make up for at most ten seconds of
+--   an interruption.
+-- - A replayed message comes after the newer ones of its partition. It has the headers `x-causation-id` and
+--   `x-original-transaction-id` with the ids of the original, and `x-replay-hops` with the number of replays.
+--
+-- A dead letter is overtaken if its group has processed or skipped a later message of the same ordered partition, not
+-- counting dead letters that were not replayed. Its replay breaks the order.
 --
 -- Arguments:
 --   reason        Why the messages failed. Must not be blank.
@@ -10,11 +22,10 @@
 --                 blank.
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
---   filter        Pass a filter instead of ids to replay all pending dead letters that match all keys. The keys are
---                 queue, consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and
---                 before to), payload (a jsonpath whose first result is neither missing nor false nor null), and
---                 overtaken. {"overtaken": "no"} leaves out dead letters whose group has already processed later messages
---                 of the same partition.
+--   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
+--                 fingerprint, from and to (failed_at is at or after from, and before to), and payload (a jsonpath
+--                 whose first result is neither missing nor false nor null). {"overtaken": "no"} leaves out the
+--                 overtaken ones, however many there are.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -28,14 +39,18 @@
 --   repair        The corrected payload for the one dead letter in ids. The plan stores only its hash. After the
 --                 approval, call queen.dlq_repair with this payload; queen.dlq_run refuses such a plan.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash": hex SHA-256 or null, "sample": up to 5 dead letters}. planId is null for
---         a dry run. heldElsewhere is the number of dead letters that are also in another plan that has not ended. Only
---         the first plan replays such a dead letter, and the other plan counts it as gone. A dry run also returns
---         {"overtaken": {"count", "checked", "sample"}}: the number of dead letters whose group has already processed later
---         messages of the same partition, and up to 5 of them with the number of these messages, `later`. Only the first
---         10000 dead letters of the plan are checked, so that a dry run takes at most about a second longer.
+--         "digest", "expiresAt", "repairHash", "sample"}.
+--         - planId: null for a dry run.
+--         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
+--           them, and the other counts them as gone.
+--         - repairHash: the SHA-256 of repair in hex, or null.
+--         - sample: up to 5 dead letters.
+--         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
+--           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
+--           second.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
 --         contains "[REDACTED]").
+-- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
 -- Locks: No other call waits for the locks of this call.
@@ -186,8 +201,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) IS
-'Plans a replay of dead letters: selects them, their destination and the rate. dlq_run starts the replay.
-Example: SELECT queen.dlq_plan(''warehouse was down'', ''change 4711'', filter => ''{"queue": "orders", "class": "transient"}'', dry_run => true);';
 REVOKE ALL ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.dlq_plan_records: lists the dead letters of a replay plan, and what happened to their messages.
+-- Lists the dead letters of a replay plan, and whether their messages were replayed, processed or have failed again.
 --
 -- Arguments:
 --   plan_id     Id of the replay plan.
@@ -7,6 +7,7 @@
 --   max_rows    Return at most this many rows.
 -- Result: One row for each dead letter, in the order in which the plan replays them.
 -- Errors: QN020 (no such plan); 22023 (negative max_rows).
+-- Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.dlq_event, queen.partition, queen.queue,
 --         queen.subscription, queen.cursor, queen.parallel_cursor, queen.delivery, queen.trimmed (read).
 -- Locks: None.
@@ -79,8 +80,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) IS
-'Lists the dead letters of a replay plan, and whether their messages were replayed, processed or have failed again.
-Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;';
 REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;

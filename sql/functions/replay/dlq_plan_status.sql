@@ -1,20 +1,29 @@
--- queen.dlq_plan_status: returns the state and the progress of a replay plan.
+-- Returns the state and progress of a replay plan, and the results of its canary.
 --
--- While a plan runs, the result includes all messages that the plan has already replayed and committed.
+-- The states, and the calls that lead on from them:
+-- - planned: queen.dlq_approve, or queen.dlq_run if the plan needs no approval.
+-- - approved: queen.dlq_run.
+-- - running: queen.dlq_pause_plan. The plan becomes canary_done or done by itself.
+-- - paused: queen.dlq_resume_plan.
+-- - canary_done: queen.dlq_widen, unless auto_widen continues the plan.
+-- - done, cancelled (by queen.dlq_cancel_plan) or expired: none. Dead letters that were not replayed are pending again.
 --
 -- Arguments:
 --   plan_id  Id of the replay plan.
 -- Result: {"planId", "state", "phase", "planned", "moved", "duplicate", "failed", "gone", "refused", "remaining",
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
---         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}. state is
---         planned, approved, running, paused, canary_done (stopped until queen.dlq_widen), done, cancelled or expired.
---         planned is always the sum of moved, duplicate, failed, gone, refused and remaining. canary describes only the
---         messages of the canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining",
---         "failedAgain", "settled", "stillPending"}. errors has up to 5 dead letters that failed or were refused:
---         [{"dlqId", "state", "error"}]. pausedGroups has the consumer groups that should process the canary but are
---         paused, so its messages stay pending: [{"queue", "consumerGroup"}].
+--         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}.
+--         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
+--         - gone: a person or another plan has already handled the dead letter.
+--         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
+--           replay.
+--         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
+--           "settled", "stillPending"}, for the messages of the canary.
+--         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
+--         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 -- Errors: QN020 (no such plan).
+-- Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
 -- Locks: None.
 CREATE FUNCTION queen.dlq_plan_status(plan_id uuid)
@@ -63,8 +72,5 @@ BEGIN
 END
 $$;
 
-COMMENT ON FUNCTION queen.dlq_plan_status(uuid) IS
-'Returns the state and progress of a replay plan, and the results of its canary.
-Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;';
 REVOKE ALL ON FUNCTION queen.dlq_plan_status(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;

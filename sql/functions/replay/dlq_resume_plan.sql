@@ -1,4 +1,4 @@
--- queen.dlq_resume_plan: resumes a paused replay plan.
+-- Resumes a paused replay plan.
 --
 -- The plan continues at its normal rate, and does not replay messages faster to make up for the pause.
 --
@@ -7,6 +7,7 @@
 -- Result: The same as in queen.dlq_plan_status.
 -- Errors: QN020 (no such plan); QN021 (the plan is not paused); QN023 (the plan has expired); QN024 (the plan was
 --         changed after it was made or approved); QN025 (the plan has more dead letters than its max_records).
+-- Example: SELECT queen.dlq_resume_plan(plan_id) FROM queen.replay_plans WHERE state = 'paused';
 -- Tables: queen.replay_plan (updated); queen.dlq_event (written).
 -- Locks: The plan, until the transaction ends.
 CREATE FUNCTION queen.dlq_resume_plan(plan_id uuid)
@@ -14,8 +15,5 @@ CREATE FUNCTION queen.dlq_resume_plan(plan_id uuid)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_dlq_resume_plan';
 
-COMMENT ON FUNCTION queen.dlq_resume_plan(uuid) IS
-'Resumes a paused replay plan.
-Example: SELECT queen.dlq_resume_plan(plan_id) FROM queen.replay_plans WHERE state = ''paused'';';
 REVOKE ALL ON FUNCTION queen.dlq_resume_plan(uuid) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.dlq_resume_plan(uuid) TO queen_operator, queen_sidecar;

@@ -1,9 +1,8 @@
--- queen.run_replays: runs the replay plans that have been started.
+-- Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
 --
--- The procedure commits after each batch of messages. The background workers (which need shared_preload_libraries) and
--- the sidecar, queen's HTTP server, call this procedure automatically, so call it in a loop only if neither of them
--- runs. Several sessions can call the procedure at the same time: together they keep to each plan's rate, and no
--- message is replayed twice or lost, even if a call is interrupted.
+-- It commits after each batch. Background workers and the sidecar do the same work, so call it in a loop only if
+-- neither runs. Several sessions can: together they keep to each plan's rate, and no message is replayed twice or lost,
+-- even if a call is interrupted.
 --
 -- Arguments:
 --   max_ms       Return after this many milliseconds, or earlier if no plan is running.
@@ -14,6 +13,7 @@
 --         more to do}.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative); 42501 (all_tenants
 --         without the right to set queen.tenant).
+-- Example: CALL queen.run_replays(1000);
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record (updated); queen.dlq_event (written); the
 --         tables of queen.push_batch.
 -- Locks: One plan, then its dead letters, then the destination partitions, until the batch is committed. A batch that
@@ -22,8 +22,5 @@ CREATE PROCEDURE queen.run_replays(max_ms int DEFAULT 1000, all_tenants boolean 
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_replays';
 
-COMMENT ON PROCEDURE queen.run_replays(int, boolean, jsonb) IS
-'Runs the replay plans that have been started, for the given milliseconds. Not allowed inside a transaction block.
-Example: CALL queen.run_replays(1000);';
 REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
 GRANT EXECUTE ON PROCEDURE queen.run_replays(int, boolean, jsonb) TO queen_operator, queen_sidecar;

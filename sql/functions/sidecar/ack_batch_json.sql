@@ -1,5 +1,4 @@
--- queen.ack_batch_json: does the same as queen.ack_batch, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
+-- ack_batch with JSON text as argument and result, for the sidecar.
 --
 -- Arguments:
 --   acknowledgments  The same as in queen.ack_batch, but an unknown status counts as failed.
@@ -8,6 +7,7 @@
 --         (which gets only the newest message of a partition) completes a message, the object also has conflated, the
 --         number of skipped messages.
 -- Errors: The same as in queen.ack_batch, except that an unknown status is not an error.
+-- Example: SELECT queen.ack_batch_json('[]', 'billing');
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The same as in queen.ack_batch.
 CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
@@ -15,8 +15,5 @@ CREATE FUNCTION queen.ack_batch_json(acknowledgments text, consumer_group text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_ack_batch_json';
 
-COMMENT ON FUNCTION queen.ack_batch_json(text, text) IS
-'ack_batch with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.ack_batch_json(''[]'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.ack_batch_json(text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;

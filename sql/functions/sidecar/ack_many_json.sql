@@ -1,9 +1,8 @@
--- queen.ack_many_json: applies the acknowledgments of several HTTP requests in one call. Made for the sidecar, queen's
--- HTTP server.
+-- Applies the acknowledgments of several HTTP requests in one call, for the sidecar.
 --
--- With this function, many clients of the sidecar share one commit. The requests are applied in order, each like a call
--- of queen.ack_batch_json. A failed message affects only messages of its own request. An SQL error undoes all requests,
--- so the sidecar then sends each request separately.
+-- So many clients share one commit. The requests are applied in order, each like a call of queen.ack_batch_json. A
+-- failed message affects only messages of its own request. An SQL error undoes all requests, and the sidecar then sends
+-- each one separately.
 --
 -- Arguments:
 --   requests  A JSON array of objects {consumerGroup, acknowledgments}, with acknowledgments as in
@@ -11,6 +10,7 @@
 --             null acknowledgments are an empty list.
 -- Result: A JSON array with one array for each request, in order. Each inner array is a result of queen.ack_batch_json.
 -- Errors: The same as in queen.ack_batch_json. The error text begins with the number of the request, counted from 0.
+-- Example: SELECT queen.ack_many_json('[{"consumerGroup": "billing", "acknowledgments": []}]');
 -- Tables: The same as in queen.ack_batch.
 -- Locks: The cursors of all groups and partitions that the requests name, until the transaction ends. The call locks
 --        all cursors first, ordered by group name and partition. Every function that locks several cursors uses this
@@ -20,8 +20,5 @@ CREATE FUNCTION queen.ack_many_json(requests text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
     AS 'MODULE_PATHNAME', 'queen_ack_many_json';
 
-COMMENT ON FUNCTION queen.ack_many_json(text) IS
-'Applies the acknowledgments of several HTTP requests in one call, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.ack_many_json(''[{"consumerGroup": "billing", "acknowledgments": []}]'');';
 REVOKE ALL ON FUNCTION queen.ack_many_json(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;

@@ -1,5 +1,4 @@
--- queen.due_json: returns for many consumer groups when their next pop may find a message. Made for the sidecar,
--- queen's HTTP server.
+-- Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
 --
 -- Some messages become available only because time passes, for example when a lease expires, and queen.wait_changes
 -- does not report them, because it reports only commits. The function reserves no messages, so another consumer may
@@ -14,6 +13,7 @@
 --         commit, or that the partition does not exist. If the queue or the group does not exist, the result is 0,
 --         because the next pop creates it.
 -- Errors: 22023 (watches is NULL or not such an array).
+-- Example: SELECT queen.due_json('[["orders", "billing"], ["orders", "billing", "eu"]]');
 -- Tables: queen.queue, queen.subscription, queen.ready, queen.partition, queen.cursor, queen.segment, queen.trimmed
 --         (read); queen.group_activity (written, unless the transaction is read-only).
 -- Locks: None.
@@ -22,8 +22,5 @@ CREATE FUNCTION queen.due_json(watches text)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_due_json';
 
-COMMENT ON FUNCTION queen.due_json(text) IS
-'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
-Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
 REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;

@@ -1,4 +1,4 @@
--- queen.pop_json: does the same as queen.pop, but returns JSON text. Made for the sidecar, queen's HTTP server.
+-- pop with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   queue              The same as in queen.pop.
@@ -24,6 +24,7 @@
 --         not subscribed yet, because the partition does not exist, or because another transaction is creating the
 --         queue or subscribing the group.
 -- Errors: The same as in queen.pop.
+-- Example: SELECT queen.pop_json('orders', 'billing', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_json(
@@ -43,8 +44,5 @@ CREATE FUNCTION queen.pop_json(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_pop_json';
 
-COMMENT ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) IS
-'pop with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.pop_json(''orders'', ''billing'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;

@@ -1,5 +1,4 @@
--- queen.pop_matching_json: does the same as queen.pop_matching, but returns JSON text. Made for the sidecar, queen's
--- HTTP server.
+-- pop_matching with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   namespace          The same as in queen.pop_matching.
@@ -15,6 +14,7 @@
 --   max_bytes          The same as in queen.pop_json.
 -- Result: The same as in queen.pop_json. subscribed is false if the group is not subscribed to any matching queue yet.
 -- Errors: The same as in queen.pop_matching.
+-- Example: SELECT queen.pop_matching_json(namespace => 'shop', batch => 10);
 -- Tables: The same as in queen.pop.
 -- Locks: The same as in queen.pop.
 CREATE FUNCTION queen.pop_matching_json(
@@ -34,9 +34,6 @@ CREATE FUNCTION queen.pop_matching_json(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
     AS 'MODULE_PATHNAME', 'queen_pop_matching_json';
 
-COMMENT ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) IS
-'pop_matching with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.pop_matching_json(namespace => ''shop'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
    TO queen_sidecar;

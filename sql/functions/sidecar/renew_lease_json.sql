@@ -1,5 +1,4 @@
--- queen.renew_lease_json: does the same as queen.renew_lease, but returns JSON text. Made for the sidecar, queen's HTTP
--- server.
+-- renew_lease with the result as JSON text, for the sidecar.
 --
 -- Arguments:
 --   lease_id  The same as in queen.renew_lease.
@@ -8,6 +7,7 @@
 --         newExpiresAt, expiresAt and lease_expires_at all contain the new end of the lease, or null if it has ended or
 --         expired.
 -- Errors: The same as in queen.renew_lease.
+-- Example: SELECT queen.renew_lease_json(gen_random_uuid());
 -- Tables: The same as in queen.renew_lease.
 -- Locks: The same as in queen.renew_lease.
 CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
@@ -15,8 +15,5 @@ CREATE FUNCTION queen.renew_lease_json(lease_id uuid, seconds int DEFAULT 60)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50
     AS 'MODULE_PATHNAME', 'queen_renew_lease_json';
 
-COMMENT ON FUNCTION queen.renew_lease_json(uuid, int) IS
-'renew_lease with the result as JSON text, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.renew_lease_json(gen_random_uuid());';
 REVOKE ALL ON FUNCTION queen.renew_lease_json(uuid, int) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.renew_lease_json(uuid, int) TO queen_sidecar;

@@ -1,5 +1,4 @@
--- queen.timers_json: schedules and cancels messages, with JSON text as argument and result. For the sidecar, queen's HTTP
--- server.
+-- Schedules and cancels messages, with JSON text as argument and result, for the sidecar.
 --
 -- In SQL, use the argument delay of queen.push, and queen.cancel_timer.
 --
@@ -14,6 +13,7 @@
 -- Errors: QN029 (an operation is invalid); QN030 (delayMs is more than queen.timer_horizon_days); QN003 (a payload has
 --         more than 1 MiB); QN009, QN010 (the queue is encrypted and there is no valid encryption key). After an error,
 --         nothing has changed.
+-- Example: SELECT queen.timers_json('[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]');
 -- Tables: queen.timer (written, deleted from); queen.queue (read).
 -- Locks: The rows of the timers, in ascending order, until the transaction ends.
 CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
@@ -21,8 +21,5 @@ CREATE FUNCTION queen.timers_json(operations text, producer text DEFAULT NULL)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
     AS 'MODULE_PATHNAME', 'queen_timers_json';
 
-COMMENT ON FUNCTION queen.timers_json(text, text) IS
-'Schedules and cancels messages, with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.timers_json(''[{"op": "cancel", "queue": "reminders", "timerKey": "invoice-7"}]'');';
 REVOKE ALL ON FUNCTION queen.timers_json(text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;

@@ -1,5 +1,4 @@
--- queen.transaction_json: does the same as queen.transaction, but takes and returns JSON text. Made for the sidecar,
--- queen's HTTP server.
+-- transaction with JSON text as argument and result, for the sidecar.
 --
 -- The caller needs only the role queen_sidecar, because the sidecar has checked the rights of its client.
 --
@@ -13,6 +12,7 @@
 -- Result: The same as in queen.transaction, as JSON text.
 -- Errors: QN008 (the Queen MQ API does not allow these operations; or producer has control characters); QN029 (invalid
 --         timers).
+-- Example: SELECT queen.transaction_json('[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]', 'ada');
 -- Tables: The same as in queen.transaction.
 -- Locks: The same as in queen.transaction.
 CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NULL)
@@ -20,8 +20,5 @@ CREATE FUNCTION queen.transaction_json(operations text, producer text DEFAULT NU
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 200
     AS 'MODULE_PATHNAME', 'queen_transaction_json';
 
-COMMENT ON FUNCTION queen.transaction_json(text, text) IS
-'transaction with JSON text as argument and result, for the sidecar (queen''s HTTP server).
-Example: SELECT queen.transaction_json(''[{"type": "push", "queue": "invoices", "payload": {"order": 1}}]'', ''ada'');';
 REVOKE ALL ON FUNCTION queen.transaction_json(text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.transaction_json(text, text) TO queen_sidecar;

@@ -1,12 +1,13 @@
--- queen.wait_changes: sleeps until a commit has changed any queue. Made for the sidecar, queen's HTTP server.
+-- Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
+-- Not allowed inside a transaction block.
 --
--- The sidecar calls the procedure in a loop to learn when its waiting pops may find messages. To miss no commit, each
--- call passes the position that the previous call has returned. The procedure reports pushes, released leases and
--- seeks. The procedure does not report messages that become available because time passes (queen.due_json does), nor
--- transactions that COMMIT PREPARED commits. Unlike a function, a procedure holds no snapshot while it sleeps.
+-- The sidecar calls it in a loop, and so needs one connection for all waiting pops. To miss no commit, call it before
+-- you pop, and pass on the position that it returns. It reports pushes, released leases, seeks, new and dropped groups,
+-- and changed options. It does not report messages that become available because time passes (queen.due_json does), nor
+-- COMMIT PREPARED. It holds no snapshot while it sleeps.
 --
--- queen keeps the last 8192 changes in shared memory, which needs the library in shared_preload_libraries. Without the
--- library, a call sleeps at most 50 ms and then reports that all queues may have changed.
+-- queen keeps the last 8192 changes in shared memory. If the library is not preloaded, a call sleeps at most 50 ms and
+-- then reports that all queues may have changed.
 --
 -- Arguments:
 --   since       The position that the previous call has returned. For NULL or an invalid position, the call returns the
@@ -18,6 +19,7 @@
 --         The list is empty after the timeout. all is true if any queue may have changed, because since is too old or
 --         from before a restart of PostgreSQL, or because a queue was dropped.
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (timeout_ms is negative).
+-- Example: CALL queen.wait_changes(NULL, 5000);
 -- Tables: queen.queue (read).
 -- Locks: None.
 CREATE PROCEDURE queen.wait_changes(
@@ -28,9 +30,5 @@ CREATE PROCEDURE queen.wait_changes(
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_wait_changes';
 
-COMMENT ON PROCEDURE queen.wait_changes(text, int, text) IS
-'Sleeps until a commit after position since has changed any queue, or until timeout_ms milliseconds have passed.
-Not allowed inside a transaction block.
-Example: CALL queen.wait_changes(NULL, 5000);';
 REVOKE ALL ON PROCEDURE queen.wait_changes(text, int, text) FROM PUBLIC;
 GRANT EXECUTE ON PROCEDURE queen.wait_changes(text, int, text) TO queen_sidecar;

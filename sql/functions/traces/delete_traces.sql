@@ -1,12 +1,12 @@
--- queen.delete_traces: deletes old trace events, which consumers wrote with queen.record_trace.
+-- Deletes trace events that are older than the interval. Returns their number.
 --
 -- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
 -- example from cron.
 --
 -- Arguments:
 --   older_than  Minimum age of the trace events that are deleted.
--- Result: The number of deleted trace events.
 -- Errors: 22023 (older_than is NULL).
+-- Example: SELECT queen.delete_traces(interval '30 days');
 -- Tables: queen.trace, queen.trace_name (deleted from).
 -- Locks: The deleted rows, until the transaction ends.
 CREATE FUNCTION queen.delete_traces(older_than interval)
@@ -14,8 +14,5 @@ CREATE FUNCTION queen.delete_traces(older_than interval)
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_delete_traces';
 
-COMMENT ON FUNCTION queen.delete_traces(interval) IS
-'Deletes trace events that are older than the interval. Returns their number.
-Example: SELECT queen.delete_traces(interval ''30 days'');';
 REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;

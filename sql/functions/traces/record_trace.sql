@@ -1,7 +1,7 @@
--- queen.record_trace: records a trace event about a message, for example a processing step.
+-- Records a trace event about a message, for example a processing step. Returns the id of the event.
 --
--- A trace event contains the names of queue and partition, and stays stored when they are deleted. The function does
--- not check that the message exists.
+-- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces deletes
+-- it. The call does not check that the message exists.
 --
 -- Arguments:
 --   partition_id    Partition of the message.
@@ -11,9 +11,9 @@
 --   event_type      Kind of the trace event, chosen by the caller. The rules for queue names apply.
 --   trace_names     Names by which queen.traces_by_name finds the trace event, such as an order number. The rules for
 --                   queue names apply. Repeated names are stored only once.
--- Result: Id of the trace event.
 -- Errors: QN001 (invalid consumer group, event type or trace name); QN003 (data larger than queen.max_payload_bytes);
 --         QN004, QN005 (invalid or too long transaction id); QN014 (no such partition); 22023 (an argument is NULL).
+-- Example: SELECT queen.record_trace(partition_id, transaction_id, '{"step": "paid"}', trace_names => ARRAY['order-1']) FROM queen.pop('orders', 'billing');
 -- Tables: queen.partition, queen.queue (read); queen.trace, queen.trace_name (written).
 -- Locks: No other call waits for the locks of this call.
 CREATE FUNCTION queen.record_trace(
@@ -28,8 +28,5 @@ CREATE FUNCTION queen.record_trace(
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
     AS 'MODULE_PATHNAME', 'queen_record_trace';
 
-COMMENT ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) IS
-'Records a trace event about a message, for example a processing step. Returns the id of the event.
-Example: SELECT queen.record_trace(partition_id, transaction_id, ''{"step": "paid"}'', trace_names => ARRAY[''order-1'']) FROM queen.pop(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.record_trace(uuid, text, json, text, text, text[]) TO queen_consumer, queen_sidecar;

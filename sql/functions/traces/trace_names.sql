@@ -1,4 +1,4 @@
--- queen.trace_names: lists the names of trace events, the most recently used first.
+-- Lists the names of trace events with counts, the most recently used first.
 --
 -- The cost grows with the number of names, and with the number of events that have the returned names.
 --
@@ -9,6 +9,7 @@
 -- Result: One row for each name, with the number of its trace events, the number of their messages, and the time of the
 --         last event. total is the number of all names, and is the same in each row.
 -- Errors: 22023 (max_rows or skip is negative).
+-- Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();
 -- Tables: queen.trace_name (read).
 -- Locks: None.
 CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, name text DEFAULT NULL)
@@ -16,8 +17,5 @@ CREATE FUNCTION queen.trace_names(max_rows int DEFAULT 50, skip int DEFAULT 0, n
     LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 50
     AS 'MODULE_PATHNAME', 'queen_trace_names';
 
-COMMENT ON FUNCTION queen.trace_names(int, int, text) IS
-'Lists the names of trace events with counts, the most recently used first.
-Example: SELECT trace_name, trace_count, message_count FROM queen.trace_names();';
 REVOKE ALL ON FUNCTION queen.trace_names(int, int, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION queen.trace_names(int, int, text) TO queen_viewer, queen_sidecar;

@@ -1,6 +1,6 @@
 //! Generates the update scripts from the install scripts. `docs/internals/updates.md` describes the design.
 
-mod statement;
+pub mod statement;
 mod step;
 
 use crate::released::Release;

@@ -24,8 +24,8 @@ impl Statement {
         self.words.split(" LANGUAGE ").next().unwrap_or_default().replace('"', "")
     }
 
-    /// Returns the names of the columns that a `CREATE TABLE` lists.
-    pub fn columns(&self) -> Vec<&str> {
+    /// Returns the items in the first pair of parentheses, such as parameters or columns.
+    pub fn list(&self) -> Vec<&str> {
         let list = self.words.split_once('(').map_or("", |(_, list)| list);
         let (mut depth, mut start, mut in_string, mut items) = (0, 0, false, Vec::new());
         for (at, c) in list.char_indices() {
@@ -35,7 +35,7 @@ impl Statement {
                 '(' => depth += 1,
                 ')' if depth > 0 => depth -= 1,
                 ',' | ')' if depth == 0 => {
-                    items.push(&list[start..at]);
+                    items.push(list[start..at].trim());
                     start = at + 1;
                     if c == ')' {
                         break;
@@ -44,7 +44,13 @@ impl Statement {
                 _ => {}
             }
         }
-        let names = items.into_iter().filter_map(|item| item.split_whitespace().next());
+        items.retain(|item| !item.is_empty());
+        items
+    }
+
+    /// Returns the names of the columns that a `CREATE TABLE` lists.
+    pub fn columns(&self) -> Vec<&str> {
+        let names = self.list().into_iter().filter_map(|item| item.split_whitespace().next());
         // Constraints begin with a keyword, which the scripts write in upper case.
         names.filter(|name| !name.starts_with(char::is_uppercase)).map(|name| name.trim_matches('"')).collect()
     }
