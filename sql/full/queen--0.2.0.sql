@@ -1706,12 +1706,13 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
--- delivers them to many consumers at once, in any order. See docs/concepts.md.
+-- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
 -- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
 -- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
 -- ends its batch before a transaction id that the batch already has in that partition.
 --
+-- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
 -- and call. If one is in the middle of a batch, the batch ends before it.
 --
@@ -3103,7 +3104,7 @@ REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FRO
 --
 -- The log has every replay, repair, discard and deletion of dead letters, every pause, seek and drop of a group,
 -- dropped queues, cancelled messages, and changes of options for dead letters or retention. No role can change or
--- delete an entry. docs/guides/dead-letters.md lists the actions.
+-- delete an entry. For the actions, see docs/guides/dead-letters.md#the-audit-log.
 --
 -- Arguments:
 --   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned
@@ -4637,7 +4638,7 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 -- It decodes every segment and checks its checksum. It reports gaps and overlaps of offsets, cursors outside of their
 -- partition, indexes with missing entries, messages that pops would not find, columns that were added to queen's
 -- tables, and a restore that is not complete. It changes nothing, and pushes, pops and acks can continue. See
--- docs/guides/operate.md.
+-- docs/guides/operate.md#damaged-data.
 --
 -- Arguments:
 --   queue  Check only this queue.

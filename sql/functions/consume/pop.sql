@@ -3,12 +3,13 @@
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
--- delivers them to many consumers at once, in any order. See docs/concepts.md.
+-- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
 -- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
 -- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
 -- ends its batch before a transaction id that the batch already has in that partition.
 --
+-- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
 -- and call. If one is in the middle of a batch, the batch ends before it.
 --
