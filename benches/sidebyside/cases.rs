@@ -135,7 +135,7 @@ pub const CASES: &[Case] = &[
     },
     Case {
         name: "idle-workers",
-        description: "100 workers of `queen-jobs` watch 10 empty queues",
+        description: "100 workers of `queen-jobs` watch 10 empty queues for 20 seconds",
         workload: Workload::Idle,
         systems: &[Queen],
         commit: Commit::Synchronous,

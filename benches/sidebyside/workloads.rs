@@ -16,6 +16,8 @@ use tokio::time::sleep;
 
 const WARM_UP: Duration = Duration::from_secs(1);
 const WORKERS_START: Duration = Duration::from_secs(3);
+/// A worker renews its wait every 10 seconds, and a shorter measurement would miss that work.
+const IDLE_DURATION: Duration = Duration::from_secs(20);
 /// How long a consumer sleeps after an empty pop.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const PGQ_TICK_INTERVAL: Duration = Duration::from_millis(50);
@@ -166,7 +168,7 @@ impl Run {
             self.tasks.spawn(idle::work(self.database.application_url()));
         }
         sleep(WORKERS_START).await;
-        let usage = self.usage_during_measurement().await?;
+        let usage = self.usage_during(IDLE_DURATION).await?;
         idle::check_workers(&self.database.application_url()).await?;
         Ok(vec![
             (Metric::IdleCpu, 100.0 * usage.postgres_cpu / usage.seconds),
@@ -177,7 +179,7 @@ impl Run {
     /// Measures the clients that run, per message that `counter` counts.
     async fn measure(&self, counter: &AtomicUsize) -> Result<Figures> {
         let before = counter.load(Relaxed);
-        let usage = self.usage_during_measurement().await?;
+        let usage = self.usage_during(self.duration).await?;
         per_message(usage, counter.load(Relaxed) - before)
     }
 
@@ -197,9 +199,9 @@ impl Run {
         }
     }
 
-    async fn usage_during_measurement(&self) -> Result<Usage> {
+    async fn usage_during(&self, duration: Duration) -> Result<Usage> {
         let (before, mut usage) = (self.usage().await?, Usage::default());
-        sleep(self.duration).await;
+        sleep(duration).await;
         usage.add_difference(before, self.usage().await?);
         Ok(usage)
     }
