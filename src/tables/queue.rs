@@ -96,6 +96,14 @@ pub fn by_qid(tables: &Tables, qid: i64) -> Result<Option<Queue>> {
     table.find_unique(1, &[KeyColumn::Int8(0, qid)], from_row).transpose()
 }
 
+/// Returns whether another transaction is changing the queue, or has changed its options since `queue` was read.
+pub fn may_be_outdated(tables: &Tables, queue: &Queue) -> bool {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(1, &[eq(1, Value::Int8(queue.qid))], Visibility::IncludingUncommitted);
+    let options = scan.forward().and_then(|row| parse(row.text(4)).ok());
+    options.as_ref() != Some(&queue.options) || scan.in_progress().is_some()
+}
+
 /// Returns the lowest queue id that is equal to or greater than `qid`, among the queues of all tenants.
 pub fn next_qid(tables: &Tables, qid: i64) -> Option<i64> {
     let table = tables.queue().borrow();

@@ -234,3 +234,25 @@ async fn group_that_pops_while_parallel_is_being_turned_off_gets_each_message_on
     assert_eq!(s[1].one(&ack).await, "t");
     assert_eq!(s[1].one("SELECT string_agg(transaction_id, ' ') FROM queen.pop('q', batch => 9)").await, "b");
 }
+
+/// `configure` cannot tell these groups to look again, because they do not exist yet.
+#[queen_tests::on_both_engines]
+async fn shorter_delay_applies_to_groups_that_subscribe_before_its_commit() {
+    let s = sessions(2).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"delayedProcessing": 3600}')"#).await;
+    s[0].append("q", "old", &["a"]).await;
+    s[1].run(r#"BEGIN; SELECT queen.configure('q', '{"delayedProcessing": 0}')"#).await;
+    for mode in ["all", "new"] {
+        assert!(s[0].pop(&format!("'q', '{mode}', subscription_mode => '{mode}'")).await.is_empty());
+    }
+    s[0].append("q", "new", &["b"]).await;
+    for group in ["all", "new"] {
+        assert!(s[0].pop(&format!("'q', '{group}'")).await.is_empty(), "the old delay still holds");
+        assert_eq!(s[0].one(&format!("CALL queen.wait('q', '{group}', 0)")).await, "f");
+    }
+    s[1].run("COMMIT").await;
+    for (group, messages) in [("all", 2), ("new", 1)] {
+        assert_eq!(s[0].one(&format!("CALL queen.wait('q', '{group}', 0)")).await, "t", "{group}");
+        assert_eq!(s[0].pop(&format!("'q', '{group}', batch => 10, max_partitions => 0")).await.len(), messages);
+    }
+}

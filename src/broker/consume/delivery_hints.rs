@@ -28,7 +28,7 @@ use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::lease_count::{Full, Leases, Purpose};
-use crate::tables::queue::Queue;
+use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
 use crate::tables::subscription::{self, Subscription};
 
@@ -353,6 +353,12 @@ pub fn sweep(tables: &Tables, group: &Subscription) {
     if group.registered {
         continue_sweep(tables, group.gid, 0);
     }
+}
+
+/// Returns whether a pop must leave a sweep in place: another transaction is changing it, or the options. Hints that
+/// follow the old options would hide messages that the new ones make due.
+pub fn must_keep_sweep(tables: &Tables, queue: &Queue, due: &DueHint) -> bool {
+    due.in_progress.is_some() || queue::may_be_outdated(tables, queue)
 }
 
 /// Makes the group's next pop check the partitions whose ids are greater than `after`.

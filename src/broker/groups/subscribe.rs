@@ -136,7 +136,12 @@ fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> S
     // The group's other pops find no messages until this transaction commits.
     transaction::wake_consumers(queue.qid);
     first_wait::remove(tables, queue.tenant, Some(&queue.name), Some(name));
-    subscription::create(tables, queue.qid, name, new)
+    let group = subscription::create(tables, queue.qid, name, new);
+    // A change of the options writes a sweep only for the groups that it sees.
+    if queue::may_be_outdated(tables, queue) {
+        delivery_hints::sweep(tables, &group);
+    }
+    group
 }
 
 /// Creates a group for which stored messages may be waiting.
