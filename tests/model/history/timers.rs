@@ -27,7 +27,9 @@ impl History {
         let twin = state.timers.iter().find(|(_, timer)| timer.push.message_id.as_ref() == Some(&id));
         let twin = twin.filter(|(_, timer)| may_repeat && timer.push.repeats(&push));
         if status == "duplicate" {
-            let is_covered = twin.is_some_and(|(_, timer)| !due.is_before(timer.due).is_sure());
+            // A time in the past means now.
+            let is_covered =
+                twin.is_some_and(|(_, timer)| !due.is_before(timer.due).and(self.now.is_before(timer.due)).is_sure());
             let is_stored = may_repeat && self.is_duplicate(&state, &push).is_possible();
             return ensure!(is_covered || is_stored, "lost: the scheduled {push:?} is refused as a duplicate");
         }
