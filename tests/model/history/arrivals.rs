@@ -34,12 +34,17 @@ impl History {
 
     /// Decides which of these pushes are duplicates if they are stored now, in this order.
     pub(super) fn arrivals(&self, pushes: Vec<Push>) -> Vec<Arrival> {
+        self.arrivals_with(pushes, |_| true)
+    }
+
+    /// Like [`Self::arrivals`], but only the pushes that `is_checked` accepts can repeat a stored message.
+    fn arrivals_with(&self, pushes: Vec<Push>, is_checked: fn(&Push) -> bool) -> Vec<Arrival> {
         let state = self.state();
         let has_window = |push: &Push| state.options(push.queue).duration("dedupWindowSeconds").is_some();
         let mut arrivals: Vec<Arrival> = Vec::new();
         for mut push in pushes {
             push.is_deduplicated &= has_window(&push);
-            let mut is_duplicate = self.is_duplicate(&state, &push);
+            let mut is_duplicate = self.is_duplicate(&state, &push).and(Answer::of(is_checked(&push)));
             if arrivals.iter().any(|earlier| push.repeats(&earlier.push)) {
                 is_duplicate = is_duplicate.or(if push.is_deduplicated { Answer::Yes } else { Answer::Maybe });
             }
@@ -51,12 +56,8 @@ impl History {
     /// Takes the pending pushes for `PREPARE TRANSACTION`, which stores them before the commit.
     fn arrivals_before_commit(&mut self) -> Vec<Arrival> {
         let pending = std::mem::take(&mut self.work().pending);
-        let mut arrivals = self.arrivals(pending);
-        for arrival in arrivals.iter_mut().filter(|arrival| arrival.push.unique == Some(Unique::Started)) {
-            // The original may still be popped before the commit.
-            arrival.is_duplicate = Answer::No;
-        }
-        arrivals
+        // The original may still be popped before the commit.
+        self.arrivals_with(pending, |push| push.unique != Some(Unique::Started))
     }
 
     pub(super) fn store_at_prepare(&mut self) {
