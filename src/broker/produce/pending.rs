@@ -15,14 +15,20 @@ use std::rc::Rc;
 /// Number of message ids reserved at once for a partition, so that messages stored together get consecutive ids.
 const RESERVED_IDS: u64 = 1 << 20;
 
+/// Tenant, queue and partition.
+type Destination = (u128, String, String);
+/// The next id of a block, and how many are left.
+type Ids = (u128, u64);
+
 #[derive(Default)]
 struct Pending {
     pushes: Vec<Push<'static>>,
     /// For each savepoint level that has pushes: the level, and the index of its first push in `pushes`.
     levels: Vec<(i32, usize)>,
-    /// For each partition: the next id in the block of message ids that this transaction has reserved, and how many ids
-    /// of the block are left.
-    reserved: HashMap<(u128, String, String), (u128, u64)>,
+    /// The message ids that this transaction has reserved for the partition of its last push.
+    current: Option<(Destination, Ids)>,
+    /// The same for its other partitions.
+    reserved: HashMap<Destination, Ids>,
     /// Maps each deduplication key to its push's index among all pushes of this transaction, and to its message id.
     explicit: HashMap<(u128, String, String, String), (usize, u128)>,
     appended: usize,
@@ -33,6 +39,21 @@ struct Pending {
 }
 
 impl Pending {
+    /// Pushes in a row mostly go to one partition, and then need neither a key nor a lookup.
+    fn ids_for(&mut self, push: &Push<'_>) -> &mut Ids {
+        let is_other =
+            |(to, _): &mut (Destination, Ids)| to.0 != push.tenant || to.1 != push.queue || to.2 != push.partition;
+        if let Some((to, ids)) = self.current.take_if(is_other) {
+            self.reserved.insert(to, ids);
+        }
+        let (_, ids) = self.current.get_or_insert_with(|| {
+            let to = (push.tenant, push.queue.to_string(), push.partition.to_string());
+            let ids = self.reserved.get(&to).copied().unwrap_or_default();
+            (to, ids)
+        });
+        ids
+    }
+
     fn push(&mut self, push: Push<'static>, level: i32) {
         if self.levels.last().is_none_or(|&(l, _)| l < level) {
             self.levels.push((level, self.pushes.len()));
@@ -63,14 +84,16 @@ pub enum Added {
 /// subtransaction.
 pub fn add(mut push: Push<'static>, level: i32) -> Added {
     PENDING.with_borrow_mut(|p| {
-        let to = (push.tenant, push.queue.to_string(), push.partition.to_string());
-        let explicit = push.transaction_id.as_ref().map(|t| (to.0, to.1.clone(), to.2.clone(), t.to_string()));
+        let explicit = push
+            .transaction_id
+            .as_ref()
+            .map(|t| (push.tenant, push.queue.to_string(), push.partition.to_string(), t.to_string()));
         if let Some(key) = &explicit
             && let Some(&(_, id)) = p.explicit.get(key)
         {
             return Added::Duplicate(id);
         }
-        let (next, left) = p.reserved.entry(to).or_default();
+        let (next, left) = p.ids_for(&push);
         if *left == 0 {
             (*next, *left) = (new_message_ids_in(&push.partition, clock::now(), RESERVED_IDS), RESERVED_IDS);
         }
@@ -147,7 +170,7 @@ pub fn discard(level: i32) {
 /// Clears the pending pushes of the transaction when the transaction ends.
 pub fn clear() {
     PENDING.with_borrow_mut(|p| {
-        if !p.pushes.is_empty() || !p.reserved.is_empty() {
+        if !p.pushes.is_empty() || p.current.is_some() {
             *p = Pending::default();
         }
     });
