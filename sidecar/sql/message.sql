@@ -24,7 +24,11 @@ groups AS (
     SELECT coalesce(json_agg(json_build_object(
                'name', g.consumer_group,
                'group', g.consumer_group,
-               'consumed', g.settled >= f."offset",
+               -- A parallel partition can have settled messages after an unsettled one.
+               'consumed', g.settled >= f."offset"
+                           OR g.last_offset - g.settled > g.pending + g.processing
+                              AND EXISTS (SELECT FROM queen.message_groups($1::uuid, f."offset") m
+                                           WHERE m.consumer_group = g.consumer_group AND m.state IN ('processed', 'dead_letter')),
                'leaseExpiresAt', to_char(g.lease_expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')) ORDER BY g.consumer_group COLLATE "C"), '[]') AS list,
            coalesce(bool_or(g.consumer_group = '__QUEUE_MODE__'), false) AS queue_mode,
            count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__') AS named,

@@ -42,7 +42,9 @@ page AS MATERIALIZED (
      ORDER BY m.page_cursor COLLATE "C" DESC
      LIMIT $8::bigint OFFSET $9::bigint - (SELECT s.here FROM skipped s)),
 progress AS MATERIALIZED (
-    SELECT g.partition_id, g.consumer_group, g.settled, g.settled + g.processing AS held, g.lease_expires_at
+    SELECT g.partition_id, g.consumer_group, g.settled, g.processing,
+           -- A parallel partition can have settled messages after an unsettled one.
+           g.last_offset - g.settled > g.pending + g.processing AS has_gaps
       FROM queen.group_partitions g
      WHERE g.partition_id = ANY ((SELECT array_agg(DISTINCT p.partition_id) FROM page p)::uuid[])),
 settings AS MATERIALIZED (
@@ -85,10 +87,17 @@ item AS (
       LEFT JOIN settings s ON s.queue = p.queue
      CROSS JOIN LATERAL (SELECT coalesce(nullif(p.payload_text, ''), 'null') AS data) d
      CROSS JOIN LATERAL (
-           SELECT count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__' AND g.settled >= p."offset") AS consumed_by,
+           SELECT count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__'
+                                     AND (g.settled >= p."offset" OR g.has_gaps AND m.state IN ('processed', 'dead_letter'))) AS consumed_by,
                   count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__') AS total_groups,
-                  max(g.lease_expires_at) FILTER (WHERE p."offset" > g.settled AND p."offset" <= g.held) AS lease_expires_at
+                  max(m.lease_expires_at) AS lease_expires_at
              FROM progress g
+             -- Ask about a single message only if the counts of its partition leave the answer open.
+             LEFT JOIN (SELECT * FROM queen.message_groups(p.partition_id, p."offset")
+                         WHERE EXISTS (SELECT FROM progress o
+                                        WHERE o.partition_id = p.partition_id AND o.settled < p."offset"
+                                          AND (o.has_gaps OR o.processing > 0))
+                        OFFSET 0) m USING (consumer_group)
             WHERE g.partition_id = p.partition_id) b)
 SELECT '{"messages" : ['
        || (SELECT coalesce(string_agg(i.json, ', ' ORDER BY i.page_cursor COLLATE "C" DESC), '') FROM item i)

@@ -262,3 +262,26 @@ async fn figures_of_the_server_include_connections_and_the_oldest_snapshot() {
     assert!(database["oldestSnapshotSeconds"].as_f64().unwrap() >= 0.2, "{}", database["oldestSnapshotSeconds"]);
     assert!(http.get("/metrics").await.expect(200)["connections"].as_u64().unwrap() >= 1);
 }
+
+#[tokio::test]
+async fn messages_of_a_parallel_partition_have_their_own_progress() {
+    let (http, queue) = (shared_sidecar(), unique_queue());
+    http.configure(&queue, &json!({"parallel": "all", "leaseTime": 3600})).await;
+    push(http, &queue, "p", &["slow", "done", "running", "waiting"]).await;
+    let mut popped = Vec::new();
+    for _ in 0..3 {
+        popped.extend(http.pop(&queue, "consumerGroup=g&subscriptionMode=all&batch=1").await);
+    }
+    http.ack(&popped[1], "completed").await;
+    let page = http.get(&format!("/api/v1/messages?queue={queue}")).await.expect(200);
+    assert_eq!(ids(&page), ["waiting", "running", "done", "slow"]);
+    for (listed, (consumed_by, is_leased)) in
+        page["messages"].as_array().unwrap().iter().zip([(0, false), (0, true), (1, false), (0, true)])
+    {
+        let (partition, id) = (listed["partitionId"].as_str().unwrap(), listed["transactionId"].as_str().unwrap());
+        assert_eq!(listed["busStatus"]["consumedBy"], consumed_by, "{id}");
+        assert_eq!(listed["leaseExpiresAt"].is_string(), is_leased, "{id}");
+        let single = http.get(&format!("/api/v1/messages/{partition}/{id}")).await.expect(200);
+        assert_eq!(single["consumerGroups"][0]["consumed"], consumed_by == 1, "{id}");
+    }
+}

@@ -438,6 +438,24 @@ async fn a_plan_stops_after_its_canary_and_reports_the_canarys_results() {
     assert_eq!((&done["state"], &done["moved"], &done["phase"]), (&json!("done"), &json!(9), &json!("rest")));
 }
 
+#[queen_tests::on_parallel_engine]
+async fn canary_counts_as_settled_while_an_older_message_still_runs() {
+    let db = Db::new().await;
+    file_dead_letters(&db, 4).await;
+    let plan = create_plan(&db, ", canary => 2").await;
+    change_plan(&db, "dlq_run", &plan).await;
+    db.run("CALL queen.run_replays(100)").await;
+    let _slow = db.pop("'q', 'g', lease_seconds => 3600").await;
+    let fast = db.pop("'q', 'g', lease_seconds => 3600").await;
+    let counts = async || {
+        let canary = status(&db, &plan).await["canary"].clone();
+        (canary["settled"].clone(), canary["stillPending"].clone())
+    };
+    assert_eq!(counts().await, (json!(0), json!(2)));
+    db.ack(&fast, &fast.ids, "completed").await;
+    assert_eq!(counts().await, (json!(1), json!(1)));
+}
+
 #[queen_tests::on_both_engines]
 async fn with_auto_widen_a_plan_continues_when_its_canary_has_succeeded() {
     let db = Db::new().await;
