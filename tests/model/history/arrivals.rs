@@ -20,6 +20,8 @@ pub struct Arrival {
 impl History {
     pub(super) fn is_duplicate(&self, state: &State, push: &Push) -> Answer {
         let answer = state.is_duplicate(push, self.now, |place, offset| self.may_have_been_taken(place, offset));
+        // Whatever the window is, a transaction may recognise a key that it has stored itself.
+        let answer = answer.or(Answer::Maybe.and(Answer::of(self.has_stored_key(state, push))));
         match push.unique {
             _ if self.is_alone() => answer,
             // The push is stored if it cannot keep the original from being popped until its commit.
@@ -30,6 +32,13 @@ impl History {
             }
             _ => answer,
         }
+    }
+
+    fn has_stored_key(&self, state: &State, push: &Push) -> bool {
+        let Some(partition) = state.queues[push.queue].partitions.get(push.partition) else { return false };
+        let committed = self.committed.queues.get(push.queue).and_then(|queue| queue.partitions.get(push.partition));
+        let first_own = committed.filter(|old| old.id == partition.id).map_or(0, |old| old.messages.len());
+        partition.messages[first_own..].iter().any(|message| push.key.as_ref() == Some(&message.key))
     }
 
     /// Decides which of these pushes are duplicates if they are stored now, in this order.
