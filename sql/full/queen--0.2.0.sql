@@ -6302,7 +6302,7 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
     WITH item AS MATERIALIZED (
         SELECT i.* FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n < $2),
     place AS MATERIALIZED (
-        SELECT p.partition_id, g.consumer_group, g.settled
+        SELECT p.partition_id, g.consumer_group, g.settled, g.gid, g.pid, g.is_parallel, g.passed, g.unconfirmed
           FROM (SELECT DISTINCT to_partition_id FROM item) t
           JOIN queen.partition p ON p.partition_id = t.to_partition_id
          -- Add OFFSET 0, because the planner would otherwise compute the positions in all partitions for each row.
@@ -6315,7 +6315,12 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
                EXISTS (SELECT FROM queen.dead_letter_record r
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
-               coalesce(p.settled >= i.at_offset, false) AS settled
+               (p.settled >= i.at_offset
+                -- A parallel partition settles its messages in any order.
+                OR p.is_parallel AND p.passed >= i.at_offset AND (p.unconfirmed @> i.at_offset) IS NOT TRUE
+                   AND NOT EXISTS (SELECT FROM queen.delivery d
+                                    WHERE d.gid = p.gid AND d.pid = p.pid
+                                      AND i.at_offset BETWEEN d.first_offset AND d.last_offset)) IS TRUE AS settled
           FROM item i
           LEFT JOIN place p ON p.partition_id = i.to_partition_id AND p.consumer_group = i.consumer_group)
     SELECT jsonb_build_object(
