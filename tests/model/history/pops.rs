@@ -33,6 +33,11 @@ impl Pop {
         Self { queues, group, batch, partition, max_partitions: 1, lease_seconds, auto_ack: false, starts_late: false }
     }
 
+    /// Whether it subscribes its group to all partitions. A conflating pop does, even if it names one.
+    fn subscribes_to_all(&self) -> bool {
+        self.partition.is_none() || self.group == NEWEST
+    }
+
     fn arguments(&self) -> String {
         let Self { group, batch, max_partitions, auto_ack, .. } = self;
         let (seconds, mode) = (literal(self.lease_seconds), if self.starts_late { "new" } else { "all" });
@@ -172,7 +177,7 @@ impl History {
         if is_subscribed(&self.state(), pop, queue) {
             return true;
         }
-        let (name, reads_all) = (pop.group, pop.partition.is_none());
+        let (name, reads_all) = (pop.group, pop.subscribes_to_all());
         let query = format!(
             "SELECT count(*) > 0 FROM queen.consumer_groups
               WHERE queue = '{queue}' AND consumer_group = '{name}' AND (subscription_mode IS NOT NULL OR NOT {reads_all})"
@@ -246,5 +251,5 @@ impl History {
 }
 
 fn is_subscribed(state: &State, pop: &Pop, queue: Name) -> bool {
-    state.group(queue, pop.group).is_some_and(|group| group.reads_all || pop.partition.is_some())
+    state.group(queue, pop.group).is_some_and(|group| group.reads_all || !pop.subscribes_to_all())
 }
