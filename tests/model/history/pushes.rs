@@ -120,7 +120,11 @@ impl History {
     }
 
     pub(super) fn flush(&mut self) {
+        // The copies of `deadLetterTo` wait for the commit, too.
+        let query = "SELECT count(*) FROM unnest('{a.dead,b.dead}'::text[]) q, queen.messages(q, max_rows => 1000000)";
+        let copies_before = self.session().connection.read(query).number();
         let Some(count) = self.call("SELECT queen.flush()") else { return };
+        let copies = self.session().connection.read(query).number() - copies_before;
         let pending = std::mem::take(&mut self.work().pending);
         let arrivals = self.arrivals(pending);
         let stored = self.store(&arrivals);
@@ -130,7 +134,7 @@ impl History {
             .zip(&stored)
             .filter(|(one, stored)| stored.is_none() && one.push.unique == Some(Unique::Started));
         self.work().pending = undecided.map(|(one, _)| one.push.clone()).collect();
-        ensure_same!(count.number(), stored.iter().flatten().count() as i64, "the result of flush");
+        ensure_same!(count.number(), stored.iter().flatten().count() as i64 + copies, "the result of flush");
     }
 
     /// Returns the push as an item of `push_batch`.
