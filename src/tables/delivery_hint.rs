@@ -22,6 +22,9 @@ const SHORT_RANGE: i64 = 1_000_000;
 /// The time (`infinity`) of a hint that waits for an acknowledgment, because its partition is at its limit.
 pub const PARKED: i64 = i64::MAX;
 
+/// The `pid` of a sweep of all partitions that begins only when no transaction is changing the queue's options.
+pub const SWEEP_AFTER_CHANGE: i64 = i64::MIN;
+
 thread_local! {
     /// For each group whose next messages were slow to find, the time until which [`earliest_of_all`] searches only for
     /// messages that are due within a second.
@@ -48,7 +51,10 @@ fn from_row(row: Row<'_>) -> Hint {
 impl Hint {
     /// If this hint tells pops to check all partitions with an id above N for messages, returns N.
     pub fn sweep_after(&self) -> Option<i64> {
-        (self.pid < 0).then(|| -1 - self.pid)
+        match self.pid {
+            SWEEP_AFTER_CHANGE => Some(0),
+            pid => (pid < 0).then(|| -1 - pid),
+        }
     }
 }
 

@@ -256,3 +256,33 @@ async fn shorter_delay_applies_to_groups_that_subscribe_before_its_commit() {
         assert_eq!(s[0].pop(&format!("'q', '{group}', batch => 10, max_partitions => 0")).await.len(), messages);
     }
 }
+
+/// Parallel partitions take turns by the clock.
+#[queen_tests::on_ordered_engine]
+async fn partitions_take_turns_for_a_new_group_beside_an_open_configure() {
+    let s = sessions(2).await;
+    s[0].append("q", "busy", &["a", "b"]).await;
+    s[0].append("q", "quiet", &["c"]).await;
+    s[1].run(r#"BEGIN; SELECT queen.configure('q', '{"retryLimit": 7}')"#).await;
+    let mut partitions = Vec::new();
+    for n in 0..5 {
+        let pop = "SELECT partition FROM queen.pop('q', 'g', subscription_mode => 'all', auto_ack => true)";
+        partitions.push(s[0].one(pop).await);
+        s[0].append("q", "busy", &[&n.to_string()]).await;
+    }
+    assert!(partitions.iter().any(|name| name == "quiet"), "{partitions:?}");
+}
+
+#[queen_tests::on_parallel_engine]
+async fn wait_respects_the_limit_of_a_partition_beside_an_open_sweep_or_configure() {
+    for open in [r#"configure('q', '{"retryLimit": 7}')"#, "pop('q', 'g')"] {
+        let s = sessions(2).await;
+        s[0].run(r#"SELECT queen.configure('q', '{"partitionConcurrency": 1}')"#).await;
+        s[0].append("q", "p", &["a", "b"]).await;
+        assert_eq!(s[0].pop("'q', 'g', subscription_mode => 'all', lease_seconds => 3600").await.len(), 1);
+        s[0].run("SELECT queen.pause_group('q', 'g'); SELECT queen.resume_group('q', 'g')").await;
+        s[1].run(&format!("BEGIN; SELECT queen.{open}")).await;
+        assert!(s[0].pop("'q', 'g'").await.is_empty());
+        assert_eq!(s[0].one("CALL queen.wait('q', 'g', 0)").await, "f", "{open}");
+    }
+}

@@ -239,9 +239,8 @@ impl Search<'_> {
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;
             match (hint.sweep_after(), handled.get(&hint.pid)) {
-                (Some(after), _) if delivery_hints::must_keep_sweep(tables, queue, due) => {
-                    self.sweep_without_hints(queue, group, after)?
-                }
+                (Some(_), _) if delivery_hints::awaits_change(tables, queue, hint) => {}
+                (Some(after), _) if due.in_progress.is_some() => self.sweep_beside_other(queue, group, after)?,
                 (Some(after), _) => self.sweep(queue, group, hint, after)?,
                 (None, Some(true)) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
                 (None, Some(_)) => {}
@@ -318,6 +317,7 @@ impl Search<'_> {
         if !delivery_hints::remove_followed(tables, hint) {
             return Ok(());
         }
+        delivery_hints::sweep_after_change(tables, queue, group);
         loop {
             let page = partition::after_with_uncommitted(tables, queue.qid, after, SWEEP_PAGE);
             for (partition, is_uncommitted) in &page {
@@ -342,8 +342,10 @@ impl Search<'_> {
         }
     }
 
-    /// Like [`Self::sweep`], but leaves the sweep in place, and so need not record which partitions still have messages.
-    fn sweep_without_hints(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
+    /// Claims messages from the queue's partitions one by one while a concurrent pop is still finding out which of them
+    /// have messages ([`Search::sweep`]). Does not record which partitions still have messages, because a concurrent
+    /// pop is already doing so.
+    fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
         for partition in partition::all_after(self.tables, queue.qid, after) {
             if self.is_complete() {
                 break;

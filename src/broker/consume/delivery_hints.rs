@@ -26,7 +26,7 @@ use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
+use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED, SWEEP_AFTER_CHANGE};
 use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment;
@@ -355,10 +355,21 @@ pub fn sweep(tables: &Tables, group: &Subscription) {
     }
 }
 
-/// Returns whether a pop must leave a sweep in place: another transaction is changing it, or the options. Hints that
-/// follow the old options would hide messages that the new ones make due.
-pub fn must_keep_sweep(tables: &Tables, queue: &Queue, due: &DueHint) -> bool {
-    due.in_progress.is_some() || queue::may_be_outdated(tables, queue)
+/// If another transaction is changing the options, makes the group's pops check all partitions once it has ended. That
+/// transaction may not have seen the group, and hints that follow the old options would hide messages that are due.
+pub fn sweep_after_change(tables: &Tables, queue: &Queue, group: &Subscription) {
+    let has_one = || {
+        let found = delivery_hint::between(tables, group.gid, (i64::MIN, PARKED), Some(SWEEP_AFTER_CHANGE), usize::MAX);
+        found.iter().any(|(_, is_changing)| !is_changing)
+    };
+    if group.registered && queue::may_be_outdated(tables, queue) && !has_one() {
+        delivery_hint::insert(tables, group.gid, clock::now(), SWEEP_AFTER_CHANGE);
+    }
+}
+
+/// Returns whether the hint is from [`sweep_after_change`], and its time has not come.
+pub fn awaits_change(tables: &Tables, queue: &Queue, hint: &Hint) -> bool {
+    hint.pid == SWEEP_AFTER_CHANGE && queue::may_be_outdated(tables, queue)
 }
 
 /// Makes the group's next pop check the partitions whose ids are greater than `after`.

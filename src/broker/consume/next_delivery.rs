@@ -1,6 +1,6 @@
 //! Computes the time at which a pop may find messages, without claiming messages.
 
-use crate::broker::consume::delivery_hints::{MAX_SKIPPED, must_keep_sweep, partition_limit};
+use crate::broker::consume::delivery_hints::{MAX_SKIPPED, awaits_change, partition_limit};
 use crate::broker::consume::read;
 use crate::broker::position::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::error::Result;
@@ -135,11 +135,14 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             }
             // The commit of this hint wakes waiting consumers.
             _ if is_inserted => None,
-            // No pop can replace the sweep by hints now.
-            (Some(after), _) if must_keep_sweep(tables, queue, due) => {
+            (Some(_), _) if awaits_change(tables, queue, hint) => Some(now + RECHECK),
+            // Another pop is sweeping, and has not committed the hints that it writes.
+            (Some(after), _) if due.in_progress.is_some() => {
                 let mut next = now + RECHECK;
                 for partition in partition::all_after(tables, queue.qid, after) {
-                    next = look(&partition, Redeliveries::All)?.0.map_or(next, |time| time.min(next));
+                    if partition_limit(&Consumer { tables, queue, partition: &partition, group }).is_none() {
+                        next = look(&partition, Redeliveries::All)?.0.map_or(next, |time| time.min(next));
+                    }
                     if next <= now {
                         break;
                     }

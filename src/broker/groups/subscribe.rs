@@ -137,10 +137,7 @@ fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> S
     transaction::wake_consumers(queue.qid);
     first_wait::remove(tables, queue.tenant, Some(&queue.name), Some(name));
     let group = subscription::create(tables, queue.qid, name, new);
-    // A change of the options writes a sweep only for the groups that it sees.
-    if queue::may_be_outdated(tables, queue) {
-        delivery_hints::sweep(tables, &group);
-    }
+    delivery_hints::sweep_after_change(tables, queue, &group);
     group
 }
 
