@@ -26,9 +26,8 @@ groups AS (
                'group', g.consumer_group,
                -- A parallel partition can have settled messages after an unsettled one.
                'consumed', g.settled >= f."offset"
-                           OR g.last_offset - g.settled > g.pending + g.processing
-                              AND EXISTS (SELECT FROM queen.message_groups($1::uuid, f."offset") m
-                                           WHERE m.consumer_group = g.consumer_group AND m.state IN ('processed', 'dead_letter')),
+                           OR EXISTS (SELECT FROM queen.message_groups($1::uuid, f."offset") m
+                                       WHERE m.consumer_group = g.consumer_group AND m.is_settled),
                'leaseExpiresAt', to_char(g.lease_expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')) ORDER BY g.consumer_group COLLATE "C"), '[]') AS list,
            coalesce(bool_or(g.consumer_group = '__QUEUE_MODE__'), false) AS queue_mode,
            count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__') AS named,

@@ -88,7 +88,7 @@ item AS (
      CROSS JOIN LATERAL (SELECT coalesce(nullif(p.payload_text, ''), 'null') AS data) d
      CROSS JOIN LATERAL (
            SELECT count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__'
-                                     AND (g.settled >= p."offset" OR g.has_gaps AND m.state IN ('processed', 'dead_letter'))) AS consumed_by,
+                                     AND (g.settled >= p."offset" OR m.is_settled)) AS consumed_by,
                   count(*) FILTER (WHERE g.consumer_group <> '__QUEUE_MODE__') AS total_groups,
                   max(m.lease_expires_at) AS lease_expires_at
              FROM progress g

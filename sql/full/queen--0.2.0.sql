@@ -1750,8 +1750,7 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
---         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (invalid encryption
---         keys); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
+--         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN011, QN012 (the named partition has a damaged segment or one of an unknown format; a pop without
 --         partition skips the damaged partition for a minute, with a WARNING).
 -- Example: SELECT * FROM queen.pop('orders', 'billing', batch => 10, subscription_mode => 'all');
 -- Tables: queen.queue, queen.partition, queen.segment (read); queen.subscription, queen.cursor,
@@ -4895,14 +4894,16 @@ REVOKE ALL ON FUNCTION queen.history(text, text, timestamptz, timestamptz) FROM 
 --         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
 --         - waiting: it waits for the group.
 --         - resting: the same, but the group pauses until due_at, because a message has failed.
---         - dead_letter: it is a dead letter of the group, and was not replayed.
+--         - dead_letter: it is a dead letter of the group, and was not replayed. After a seek it can be
+--           unsettled or leased again, which is_settled and lease_expires_at show.
 --         - removed: retention removed it before the group had settled it.
 -- Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
-    RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz)
+    RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz,
+                   is_settled boolean)
     LANGUAGE sql STABLE SECURITY DEFINER ROWS 10
     SET search_path = pg_catalog, pg_temp
     SET jit = off
@@ -4913,9 +4914,12 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
     dead AS MATERIALIZED (
         SELECT r.consumer_group FROM queen.dead_letter_record r
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
-    SELECT g.consumer_group, s.state, g.settled + 1,
+    SELECT g.consumer_group,
+           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter' ELSE s.state END,
+           g.settled + 1,
            CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END
+           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END,
+           s.state = 'processed'
       FROM place t
      CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
       LEFT JOIN LATERAL (
@@ -4923,8 +4927,7 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
             WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
             LIMIT 1) w ON true
      CROSS JOIN LATERAL (
-           SELECT CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
-                       WHEN w.is_leased THEN 'in_progress'
+           SELECT CASE WHEN w.is_leased THEN 'in_progress'
                        WHEN w.due_at > g.now THEN 'resting'
                        WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
                        -- If the group has no cursor yet, g.settled can be the last message that retention has removed.

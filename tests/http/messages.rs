@@ -285,3 +285,27 @@ async fn messages_of_a_parallel_partition_have_their_own_progress() {
         assert_eq!(single["consumerGroups"][0]["consumed"], consumed_by == 1, "{id}");
     }
 }
+
+#[tokio::test]
+async fn dead_letter_is_unconsumed_and_can_be_leased_after_a_seek() {
+    let (http, queue) = (shared_sidecar(), unique_queue());
+    http.configure(&queue, &json!({"parallel": "all", "leaseTime": 3600, "deadLetterQueue": true})).await;
+    push(http, &queue, "p", &["slow", "done", "dead"]).await;
+    let pop = async || http.pop(&queue, "consumerGroup=g&subscriptionMode=all&batch=1").await.remove(0);
+    for status in ["completed", "completed", "dlq"] {
+        http.ack(&pop().await, status).await;
+    }
+    let progress = async || {
+        let page = http.get(&format!("/api/v1/messages?queue={queue}")).await.expect(200);
+        let dead = &page["messages"][0];
+        (dead["busStatus"]["consumedBy"].as_i64().unwrap(), dead["leaseExpiresAt"].is_string())
+    };
+    assert_eq!(progress().await, (1, false));
+    let seek = format!("SELECT queen.seek('{queue}', 'g', to_timestamp => '-infinity')");
+    http.sql().await.batch_execute(&seek).await.unwrap();
+    pop().await;
+    http.ack(&pop().await, "completed").await;
+    assert_eq!(progress().await, (0, false));
+    pop().await;
+    assert_eq!(progress().await, (0, true));
+}

@@ -9,14 +9,16 @@
 --         - in_progress: a consumer of the group has a lease on it until lease_expires_at.
 --         - waiting: it waits for the group.
 --         - resting: the same, but the group pauses until due_at, because a message has failed.
---         - dead_letter: it is a dead letter of the group, and was not replayed.
+--         - dead_letter: it is a dead letter of the group, and was not replayed. After a seek it can be
+--           unsettled or leased again, which is_settled and lease_expires_at show.
 --         - removed: retention removed it before the group had settled it.
 -- Example: SELECT g.consumer_group, g.state FROM queen.partitions p, queen.message_groups(p.partition_id, 0) g WHERE p.queue = 'orders';
 -- Tables: queen.partition, queen.queue, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
 --         queen.parallel_cursor, queen.delivery, queen.dead_letter_record (read).
 -- Locks: None.
 CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
-    RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz)
+    RETURNS TABLE (consumer_group text, state text, first_unsettled bigint, lease_expires_at timestamptz, due_at timestamptz,
+                   is_settled boolean)
     LANGUAGE sql STABLE SECURITY DEFINER ROWS 10
     SET search_path = pg_catalog, pg_temp
     SET jit = off
@@ -27,9 +29,12 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
     dead AS MATERIALIZED (
         SELECT r.consumer_group FROM queen.dead_letter_record r
          WHERE r.partition_id = $1 AND r.at_offset = $2 AND r.status <> 'replayed')
-    SELECT g.consumer_group, s.state, g.settled + 1,
+    SELECT g.consumer_group,
+           CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter' ELSE s.state END,
+           g.settled + 1,
            CASE WHEN s.state = 'in_progress' THEN coalesce(w.due_at, g.lease_expires_at) END,
-           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END
+           CASE WHEN s.state = 'resting' THEN coalesce(w.due_at, g.not_before) END,
+           s.state = 'processed'
       FROM place t
      CROSS JOIN LATERAL (SELECT * FROM queen.group_position g WHERE g.pid = t.pid AND g.gid IS NOT NULL OFFSET 0) g
       LEFT JOIN LATERAL (
@@ -37,8 +42,7 @@ CREATE FUNCTION queen.message_groups(partition_id uuid, at_offset bigint)
             WHERE g.is_parallel AND d.gid = g.gid AND d.pid = g.pid AND $2 BETWEEN d.first_offset AND d.last_offset
             LIMIT 1) w ON true
      CROSS JOIN LATERAL (
-           SELECT CASE WHEN g.consumer_group IN (SELECT d.consumer_group FROM dead d) THEN 'dead_letter'
-                       WHEN w.is_leased THEN 'in_progress'
+           SELECT CASE WHEN w.is_leased THEN 'in_progress'
                        WHEN w.due_at > g.now THEN 'resting'
                        WHEN w.due_at IS NOT NULL OR g.unconfirmed @> $2 THEN 'waiting'
                        -- If the group has no cursor yet, g.settled can be the last message that retention has removed.
