@@ -9,6 +9,7 @@ import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
 import { DeadLetterPayload, LONGEST, Payload, PayloadField } from "../parts/payload.tsx"
 import { PlanForm } from "../parts/plan-form.tsx"
+import { Traceback } from "../parts/traceback.tsx"
 import { reasonsOf } from "./audit.tsx"
 
 const PROTECTION: Record<string, string> = {
@@ -55,7 +56,7 @@ export function DeadLetterPage() {
                         : <>
                             {record.traceback && <>
                                 <h2>Traceback</h2>
-                                <pre class="payload" tabIndex={0} role="region" aria-label="Traceback">{visible(record.traceback)}</pre>
+                                <Traceback text={record.traceback} />
                             </>}
                             <h2>Payload</h2>
                             <DeadLetterPayload of={record} />
