@@ -17,7 +17,8 @@ BEGIN
     END;
     IF shard <> ALL (queen_shards.all_shards()) THEN
         RAISE EXCEPTION 'there is no shard %', shard USING ERRCODE = '22023', HINT = 'The view queen.shards lists the shards.';
-    ELSIF EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) OR EXISTS (SELECT FROM queen.timers t WHERE t.queue = $1) THEN
+    ELSIF EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) OR EXISTS (SELECT FROM queen.timers t WHERE t.queue = $1)
+          OR EXISTS (SELECT FROM queen.schedules s WHERE s.queue = $1) THEN
         IF queen_shards.of_queue($1) <> shard THEN
             RAISE EXCEPTION 'queue "%" already exists on shard %', $1, queen_shards.of_queue($1)
                   USING ERRCODE = 'feature_not_supported', HINT = 'A queue can only be placed before the first push. Drop the queue first.';

@@ -13,7 +13,7 @@
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
 --   processed_message                          messages that consumers have processed (process_once)
---   timer                                      messages that are stored later
+--   timer                                      messages that are stored later, and schedules
 --   count_history                              message counts of the past, for charts
 --   trace ──< trace_name                       events that consumers recorded about messages; they outlive the queue
 --
@@ -400,6 +400,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
+-- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.
 CREATE TABLE queen.timer (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -418,10 +419,17 @@ CREATE TABLE queen.timer (
     last_error     text,                   -- why the last attempt to store the message failed
     created_at     timestamptz NOT NULL,
     updated_at     timestamptz NOT NULL,   -- when the message was last replaced
+    cron           text,                   -- this and the following columns are NULL for other timers
+    time_zone      text,
+    next_run_at    timestamptz,            -- from the expression; it also gives the run its transaction id
+    runs_left      integer,                -- NULL means no limit; with 0, the row only remembers last_run_at until due_at
+    last_run_at    timestamptz,            -- all times up to this one have had their run
+    last_message_id uuid,
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
 CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
 CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
+CREATE INDEX timer_schedule_idx ON queen.timer (next_run_at) WHERE cron IS NOT NULL;
 -- The next three keys are single expressions, so that the planner cannot prefer an index that matches only the tenant.
 CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at);
 -- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.

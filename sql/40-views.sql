@@ -431,7 +431,7 @@ SELECT t.queue,
        t.created_at,
        t.updated_at
   FROM queen.timer t
- WHERE t.tenant = (SELECT queen.current_tenant());
+ WHERE t.tenant = (SELECT queen.current_tenant()) AND t.cron IS NULL;
 COMMENT ON VIEW queen.timers IS 'Messages of the current tenant that are scheduled for later. The function timer returns their payload.';
 COMMENT ON COLUMN queen.timers.queue IS 'Queue name. The queue may not exist yet.';
 COMMENT ON COLUMN queen.timers.timer_key IS 'Key to cancel or replace the message. The message id if the producer has chosen no key.';
@@ -443,6 +443,40 @@ COMMENT ON COLUMN queen.timers.last_error IS 'Why the last attempt to store the 
 COMMENT ON COLUMN queen.timers.created_at IS 'When a message was first scheduled with this key.';
 COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced.';
 GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
+
+CREATE VIEW queen.schedules WITH (security_barrier) AS
+SELECT t.queue,
+       substr(t.timer_key, 2) AS name,
+       t.cron,
+       t.time_zone,
+       t.partition,
+       CASE WHEN NOT t.is_encrypted THEN left(jsonb_path_query_first(t.payload::jsonb, 'strict $.job_type ? (@.type() == "string")',
+                                                                     silent => true) #>> '{}', 200) END AS job_type,
+       t.next_run_at,
+       t.last_run_at,
+       t.last_message_id,
+       t.runs_left,
+       t.last_error,
+       t.created_at,
+       t.updated_at
+  -- OFFSET 0 keeps the planner from reading all timers of the tenant or the queue.
+  FROM (SELECT * FROM queen.timer t WHERE t.cron IS NOT NULL OFFSET 0) t
+ WHERE t.tenant = (SELECT queen.current_tenant()) AND t.runs_left IS DISTINCT FROM 0;
+COMMENT ON VIEW queen.schedules IS 'Schedules of the current tenant, with their last and next run, but without payloads.';
+COMMENT ON COLUMN queen.schedules.queue IS 'Queue name. The queue may not exist yet.';
+COMMENT ON COLUMN queen.schedules.name IS 'Name of the schedule in its queue.';
+COMMENT ON COLUMN queen.schedules.cron IS 'The cron expression, without the time zone.';
+COMMENT ON COLUMN queen.schedules.time_zone IS 'Time zone of the expression.';
+COMMENT ON COLUMN queen.schedules.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.schedules.job_type IS 'The text in the field job_type of the payload. NULL if there is none, or the payload is encrypted.';
+COMMENT ON COLUMN queen.schedules.next_run_at IS 'When the next message will be stored. If this time has passed, see last_error.';
+COMMENT ON COLUMN queen.schedules.last_run_at IS 'When the last message was stored. NULL before the first run.';
+COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_state.';
+COMMENT ON COLUMN queen.schedules.runs_left IS 'After how many runs the schedule ends, unless it is declared again. NULL means never.';
+COMMENT ON COLUMN queen.schedules.last_error IS 'Why the due run is not stored yet. queen tries again every few seconds. NULL if no attempt has failed.';
+COMMENT ON COLUMN queen.schedules.created_at IS 'When the schedule was created.';
+COMMENT ON COLUMN queen.schedules.updated_at IS 'When its expression or message last changed.';
+GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints

@@ -103,6 +103,10 @@ sql_functions! {
     queen_timer => Reads api::timer::timer;
     queen_run_timers => Writes api::timer::run_timers;
     queen_timers_json => Writes api::timer::timers_json;
+    queen_schedule => Writes api::cron::schedule;
+    queen_unschedule => Writes api::cron::unschedule;
+    queen_run_schedule => Writes api::cron::run_schedule;
+    queen_job_state => Reads api::job_state::job_state;
     queen_configure => Writes api::queue::configure;
     queen_configure_json => Writes api::queue::configure_json;
     queen_declare_jobs => Writes api::queue::declare_jobs;

@@ -7,6 +7,9 @@ DELETE FROM queen.cursor c WHERE EXISTS (SELECT FROM queen.parallel_cursor p WHE
 ALTER TABLE queen.maintenance_progress ADD checked_qid bigint NOT NULL DEFAULT 0, ADD checked_gid bigint NOT NULL DEFAULT 0,
                                        ADD checked_pid bigint NOT NULL DEFAULT 0, ADD lost_hints bigint NOT NULL DEFAULT 0;
 
+ALTER TABLE queen.timer ADD cron text, ADD time_zone text, ADD next_run_at timestamptz, ADD runs_left integer,
+                        ADD last_run_at timestamptz, ADD last_message_id uuid;
+
 ALTER TABLE queen.dead_letter_record ADD job text, ADD traceback text;
 ALTER TABLE queen.processed_message ADD consumer_groups text[] COLLATE "C";
 

@@ -1,5 +1,6 @@
 //! SQL functions that give functions written in SQL, and the sidecar, the rules of the library.
 
+use crate::broker::produce::cron;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{NoArguments, arguments};
@@ -13,6 +14,8 @@ pub fn key_problems(call: &Call, _: NoArguments) -> Result<Datum> {
     if let Err(e) = settings::key_ring() {
         let problem = format!("encrypted messages can be neither pushed nor delivered until this is corrected: {e}");
         rows.put(&[Value::Text("invalid_keys"), Value::Text(&problem)]);
+    } else if let Some((_, problem)) = cron::missing_keys(settings::tenant()?).first() {
+        rows.put(&[Value::Text("invalid_keys"), Value::Text(problem)]);
     }
     rows.done()
 }

@@ -43,7 +43,7 @@ fn status(is_duplicate: bool) -> &'static str {
     if is_duplicate { "duplicate" } else { "queued" }
 }
 
-fn null_payload(argument: &str) -> Error {
+pub fn null_payload(argument: &str) -> Error {
     error(ErrorKind::InvalidPayload, format!("{argument} is missing: it must not be NULL (JSON null is allowed)"))
 }
 
@@ -94,7 +94,7 @@ fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
 
 /// Sends a NOTICE, once per session, if queen is not in `shared_preload_libraries`, because no background worker then
 /// delivers scheduled messages.
-fn report_missing_workers() {
+pub fn report_missing_workers() {
     thread_local! {
         static IS_REPORTED: Cell<bool> = const { Cell::new(false) };
     }

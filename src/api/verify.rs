@@ -2,6 +2,7 @@
 
 use crate::broker::inspect::verify;
 use crate::broker::produce::append::SEGMENT_BYTES;
+use crate::broker::produce::cron;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -25,6 +26,11 @@ pub fn verify(call: &Call, args: VerifyArguments<'_>) -> Result<Datum> {
     verify::verify(&Tables::default(), settings::tenant()?, args.queue, |problem| {
         rows.put(&[Value::opt_uuid(problem.partition_id), Value::opt_int8(problem.base), Value::Text(&problem.text)]);
     })?;
+    for (queue, problem) in cron::missing_keys(settings::tenant()?) {
+        if args.queue.is_none_or(|only| only == queue) {
+            rows.put(&[Value::Null, Value::Null, Value::Text(&problem)]);
+        }
+    }
     rows.done()
 }
 

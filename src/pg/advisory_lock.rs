@@ -51,6 +51,8 @@ pub enum Creation {
     Maintenance,
     /// The exclusive right to add scheduled messages to their queues when their time has come.
     Timers,
+    /// The right to create, change or end the schedules of a tenant.
+    Schedules(u128),
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,
     /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
@@ -68,6 +70,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::Maintenance => mix(4, 0),
         Creation::Tally => mix(4, 1),
         Creation::Timers => mix(4, 2),
+        Creation::Schedules(tenant) => mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | 0xff),
         Creation::Restore => mix(4, 3),
         Creation::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
         Creation::GroupInUse(gid) => mix(15, gid as u64),

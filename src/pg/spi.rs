@@ -113,6 +113,22 @@ pub fn select<T>(
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
+/// Like [`select`], but sees what is committed now. Only a REPEATABLE READ transaction that has written keeps its
+/// snapshot.
+pub fn select_latest<T>(
+    task: &str,
+    statement: &str,
+    args: &[DatumWithOid<'_>],
+    read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>,
+) -> Vec<T> {
+    // SAFETY: the snapshot is popped below, or by PostgreSQL after an error.
+    unsafe { pg_sys::PushActiveSnapshot(pg_sys::GetLatestSnapshot()) };
+    let rows = select(task, statement, args, read);
+    // SAFETY: the active snapshot is the one that this function has pushed.
+    unsafe { pg_sys::PopActiveSnapshot() };
+    rows
+}
+
 /// A statement that each session plans only once, because planning takes longer than running it.
 pub struct Prepared {
     statement: &'static str,

@@ -2,6 +2,7 @@
 
 pub mod added_columns;
 pub mod compatible_release;
+pub mod cron;
 pub mod cursor;
 pub mod dead_letter;
 pub mod dead_letter_filter;
@@ -15,6 +16,7 @@ pub mod group_activity;
 pub mod hold;
 pub mod lease_count;
 pub mod maintenance_progress;
+pub mod message_fate;
 pub mod new_name;
 pub mod newest_row;
 pub mod parallel_cursor;

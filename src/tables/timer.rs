@@ -1,5 +1,7 @@
 //! Stores timers. A timer is a row with a scheduled message, which queen pushes to its queue at a later time. The
 //! module `broker/produce/timer.rs` validates a timer's key, delivery time and payload before it calls this module.
+//!
+//! Schedules are rows of the same table (see [`super::cron`]). Functions that take a key or a message id ignore them.
 
 use crate::pg::spi::{self, Prepared, uuid};
 use pgrx::datum::Uuid;
@@ -10,6 +12,7 @@ use queen_core::options::Interface;
 pub struct Timer {
     pub tenant: u128,
     pub queue: String,
+    pub key: String,
     pub partition: String,
     pub deliver_at: i64,
     pub message_id: u128,
@@ -34,11 +37,17 @@ impl Timer {
     pub fn destination(&self) -> (u128, &str, &str) {
         (self.tenant, &self.queue, &self.partition)
     }
+
+    /// Returns the name of the schedule, if the timer is one.
+    pub fn schedule(&self) -> Option<&str> {
+        self.key.strip_prefix('\n')
+    }
 }
 
 /// The columns of the table `timer` that [`read`] expects in each row, in this order.
 const COLUMNS: &str = "t.tenant, t.queue, t.partition, greatest(t.deliver_at, t.updated_at), t.message_id, \
-    t.transaction_id, t.payload, t.is_encrypted, t.headers, t.trace_id, t.producer, t.is_from_http, t.tid::text";
+    t.transaction_id, t.payload, t.is_encrypted, t.headers, t.trace_id, t.producer, t.is_from_http, t.tid::text, \
+    t.timer_key";
 
 fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
     Ok(Timer {
@@ -56,6 +65,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Timer> {
         interface: if row[12].value()? == Some(true) { Interface::QueenMq } else { Interface::Sql },
         is_held_back: false,
         tid: row[13].value()?.unwrap_or_default(),
+        key: row[14].value()?.unwrap_or_default(),
     })
 }
 
@@ -146,7 +156,7 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
-        "DELETE FROM queen.timer t WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 \
+        "DELETE FROM queen.timer t WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL \
             AND ($4 IS NULL OR coalesce(t.transaction_id, t.message_id::text) = $4) \
          RETURNING coalesce(t.transaction_id, t.message_id::text)",
         &[uuid(tenant).into(), queue.into(), key.into(), only.into()],
@@ -155,24 +165,34 @@ pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Optio
     deleted.into_iter().next().flatten()
 }
 
+/// `IS NOT DISTINCT FROM` keeps the planner from reading all timers of the queue through the primary key.
+const IS_MESSAGE: &str = "message_id = $3 AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2) AND cron IS NULL";
+
+/// Returns whether the message with this id is scheduled.
+pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
+    let statement = format!("SELECT 1 FROM queen.timer WHERE {IS_MESSAGE}");
+    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into()];
+    !spi::select_latest("looking for a timer", &statement, &values, |_| Ok(())).is_empty()
+}
+
 /// Deletes the scheduled message with this id, and returns whether there was one. If a running transaction has changed
 /// or deleted it, waits until that transaction ends.
 pub fn delete_message(tenant: u128, queue: &str, message_id: u128) -> bool {
-    // `IS NOT DISTINCT FROM` keeps the planner from reading all timers of the queue through the primary key.
-    let statement = "DELETE FROM queen.timer WHERE message_id = $3 AND (tenant, queue) IS NOT DISTINCT FROM ($1, $2)";
-    spi::execute("deleting a timer", statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
+    let statement = format!("DELETE FROM queen.timer WHERE {IS_MESSAGE}");
+    spi::execute("deleting a timer", &statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
 }
 
-/// Deletes all scheduled messages of a queue. Returns whether the queue had any scheduled messages.
+/// Deletes all scheduled messages and schedules of a queue. Returns whether it had any, not counting ended schedules.
 pub fn delete_of_queue(tenant: u128, queue: &str) -> bool {
-    let statement = "DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2";
+    let statement = "WITH deleted AS (DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 RETURNING runs_left) \
+         SELECT 1 FROM deleted WHERE runs_left IS DISTINCT FROM 0 LIMIT 1";
     spi::execute("deleting the scheduled messages of a queue", statement, &[uuid(tenant).into(), queue.into()]) > 0
 }
 
 pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT ctid AS tid, * FROM queen.timer) t \
-          WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3"
+          WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL"
     );
     spi::select("reading a timer", &statement, &[uuid(tenant).into(), queue.into(), key.into()], read).pop()
 }
@@ -284,7 +304,7 @@ pub fn lock_due(shares: &[Share], from: i64, now: i64, max_timers: i64, max_byte
         max_bytes.into(),
     ];
     spi::query("locking timers", &statement, &values, |row| {
-        Ok(Timer { is_held_back: row[14].value()?.unwrap_or_default(), ..read(row)? })
+        Ok(Timer { is_held_back: row[15].value()?.unwrap_or_default(), ..read(row)? })
     })
 }
 
@@ -306,4 +326,10 @@ pub fn postpone_locked(timers: &[Timer], due_at: i64, error: &str) {
     let statement =
         "UPDATE queen.timer SET due_at = $2, last_error = $3 WHERE ctid = ANY (ARRAY(SELECT unnest($1::tid[])))";
     spi::execute("postponing timers", statement, &[positions(timers).into(), spi::time(due_at), error.into()]);
+}
+
+/// Like [`postpone_locked`], but the timer gives up its place in the order of its partition.
+pub fn defer_locked(timer: &Timer, due_at: i64, error: &str) {
+    let statement = "UPDATE queen.timer SET deliver_at = $2, due_at = $2, last_error = $3 WHERE ctid = $1::tid";
+    spi::execute("deferring a timer", statement, &[timer.tid.as_str().into(), spi::time(due_at), error.into()]);
 }

@@ -110,8 +110,21 @@ pub const THEMES: [Theme; 12] = [
         name: "timers",
         partitions: &["Default", "one"],
         calm: 5,
-        weights: &[("schedule", 90), ("fire_timers", 60), ("cancel_timer", 20), ("cancel", 20), ("nap", 15)],
-        phrases: &["schedule 1:begin 1:push_batch nap fire_timers 1:commit schedule nap fire_timers"],
+        weights: &[
+            ("schedule", 90),
+            ("fire_timers", 60),
+            ("cancel_timer", 20),
+            ("cancel", 20),
+            ("nap", 15),
+            ("declare_schedule", 30),
+            ("make_schedule_due", 40),
+            ("unschedule", 8),
+            ("run_schedule", 10),
+        ],
+        phrases: &[
+            "schedule 1:begin 1:push_batch nap fire_timers 1:commit schedule nap fire_timers",
+            "declare_schedule make_schedule_due 1:begin 1:declare_schedule fire_timers 1:commit fire_timers run_schedule unschedule",
+        ],
         ..NARROW
     },
     Theme {

@@ -41,6 +41,10 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("flush", "", &produce),
         call("cancel_timer", "'r', 'k'", &produce),
         call("cancel", &format!("'r', {ID}"), &vec![PRODUCER, OPERATOR, ADMIN]),
+        call("schedule", "'r', 's', '0 0 29 2 *', '1'", &vec![PRODUCER, ADMIN, SIDECAR]),
+        call("unschedule", "'r', 's'", &vec![PRODUCER, OPERATOR, ADMIN, SIDECAR]),
+        call("run_schedule", "'r', 'none'", &operate_or_serve),
+        call("job_state", &format!("'r', {unknown_id}"), &vec![PRODUCER, VIEWER, OPERATOR, ADMIN, SIDECAR]),
         call("timer", "'r', 'k'", &view_or_serve),
         ("run_timers", "CALL queen.run_timers(0)".to_owned(), operate_or_serve.clone()),
         call("pop", "'r', 'x'", &consume),
@@ -177,8 +181,9 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
     ]
 }
 
-const VIEWS: [&str; 9] = [
+const VIEWS: [&str; 10] = [
     "timers",
+    "schedules",
     "queues",
     "partitions",
     "consumer_groups",

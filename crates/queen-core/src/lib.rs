@@ -12,6 +12,7 @@ pub mod ack;
 pub mod actor_name;
 pub mod classify;
 pub mod compatibility;
+pub mod cron;
 pub mod deadline;
 pub mod delivery_counts;
 pub mod envelope;

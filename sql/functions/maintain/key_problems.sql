@@ -1,10 +1,10 @@
--- Returns why the encryption keys cannot be used, for example because the key file is malformed.
+-- Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
 --
 -- Result: One row with the kind invalid_keys and the cause, which never contains a key. No row if the keys are valid,
 --         or none are configured.
 -- Errors: None.
 -- Example: SELECT * FROM queen.key_problems();
--- Tables: None.
+-- Tables: queen.timer (read).
 -- Locks: None.
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)

@@ -4,6 +4,7 @@ pub mod browse;
 pub mod depth;
 pub mod find_message;
 pub mod group_lag;
+pub mod job_state;
 pub mod message_redaction;
 pub mod partition_list;
 pub mod rate;

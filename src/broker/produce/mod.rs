@@ -1,6 +1,7 @@
 //! Checks pushed messages, and stores them.
 
 pub mod append;
+pub mod cron;
 pub mod encryption;
 pub mod message;
 pub mod pending;

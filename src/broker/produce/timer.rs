@@ -7,6 +7,7 @@
 
 use crate::broker::inspect::find_message;
 use crate::broker::produce::append::append;
+use crate::broker::produce::cron::{self, Verdict};
 use crate::broker::produce::encryption::{self, Opener};
 use crate::broker::produce::message::{Push, TransactionPhase};
 use crate::broker::produce::pending::count_duplicates;
@@ -276,17 +277,34 @@ fn store_or_postpone(timers: &[Timer]) {
     timer::postpone_locked(timers, now + pause, &names::clean_error_text(&problem));
 }
 
-/// Appends the messages of `timers` to their queues and deletes the timers, or changes nothing and returns an error
-/// text.
+/// Appends the messages of `timers` to their queues, and deletes the timers or, for schedules, sets the next time. Or
+/// changes nothing, and returns an error text.
 fn store(timers: &[Timer]) -> std::result::Result<(), String> {
     let stored = attempt(|| {
         let opener = Opener::new();
-        let ready = || timers.iter().filter(|timer| !timer.is_held_back);
-        let pushes = ready().map(|timer| as_push(timer, &opener)).collect::<Result<Vec<_>>>()?;
+        let (mut pushes, mut finished, mut repeating) = (Vec::new(), Vec::new(), Vec::new());
+        for timer in timers.iter().filter(|timer| !timer.is_held_back) {
+            match cron::judge(timer) {
+                Verdict::Store => {
+                    finished.push(timer);
+                    pushes.push(as_push(timer, &opener)?);
+                }
+                Verdict::Repeat(run) => {
+                    let transaction_id = Some(run.transaction_id.clone().into());
+                    repeating.push((run, pushes.len()));
+                    pushes.push(Push { transaction_id, ..as_push(timer, &opener)? });
+                }
+                Verdict::Drop => finished.push(timer),
+                Verdict::Defer(due_at, problem) => timer::defer_locked(timer, due_at, &problem),
+            }
+        }
         let tables = Tables::default();
         let results = with_lock_timeout(BACKGROUND_WORK, || append(&tables, &pushes, TransactionPhase::Running))?;
         count_duplicates(&tables, &pushes, &results)?;
-        timer::delete_locked(ready());
+        timer::delete_locked(finished);
+        for (run, n) in repeating {
+            cron::advance(&tables, *run, &pushes[n], results[n].message_id)?;
+        }
         Ok::<_, crate::error::Error>(())
     });
     stored.map_err(Failure::into_message)

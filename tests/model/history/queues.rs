@@ -28,6 +28,7 @@ impl History {
         let options = self.accept_options(&given, result);
         let mut timers: Vec<_> = self.state().timers.into_keys().collect();
         timers.retain(|key| key.0 == queue);
+        let schedules: Vec<_> = self.state().schedules.into_keys().filter(|key| key.0 == queue).collect();
         self.hold(Hold::Queue(queue));
         self.change(move |state| {
             let (partitions, groups) = (BTreeMap::new(), BTreeMap::new());
@@ -35,6 +36,7 @@ impl History {
                 .queues
                 .insert(queue, Queue { options: options.clone(), longest_delay: options.delay(), partitions, groups });
             state.timers.retain(|key, _| !timers.contains(key));
+            state.schedules.retain(|key, _| !schedules.contains(key));
             state.dead_letters.retain(|_, dead_letter| dead_letter.queue != queue);
         });
     }

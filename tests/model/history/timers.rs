@@ -82,6 +82,7 @@ impl History {
             }
             self.remove_timer(queue, key.clone());
         }
+        arrivals.extend(self.take_runs());
         self.store(&arrivals);
 
         let held = self.held_during_call().filter_map(|hold| match hold {

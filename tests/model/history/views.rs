@@ -9,13 +9,14 @@ use crate::verdict::{Stop, catch};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const QUERIES: [(&str, &str); 6] = [
+const QUERIES: [(&str, &str); 7] = [
     (
         "dead_letters",
         r#"SELECT partition_id, "offset", consumer_group, status, retry_count
                           FROM queen.dlq_list(status => 'all', max_rows => 1000)"#,
     ),
     ("timers", "SELECT message_id FROM queen.timers"),
+    ("schedules", "SELECT queue, name, partition, runs_left, next_run_at <= now() AS is_due FROM queen.schedules"),
     (
         "messages",
         r#"SELECT partition_id AS id, json_agg(json_build_array("offset", payload -> 'n', status) ORDER BY "offset") AS list
@@ -66,6 +67,7 @@ impl History {
         self.check_dead_letters(&views);
         self.accept_automatic_pauses(views["groups"].items());
         self.check_messages(&views);
+        self.check_schedules(views["schedules"].items());
         ensure_same!(views["groups"].items().len(), self.committed.groups().len(), "the number of groups");
         for place in self.committed.places() {
             let is_left_parallel = self.committed.position(&place).is_parallel && !self.committed.is_parallel(&place);

@@ -25,6 +25,8 @@ pub struct State {
     pub queues: BTreeMap<Name, Queue>,
     /// By queue and timer key.
     pub timers: BTreeMap<(Name, String), Timer>,
+    /// By queue and name.
+    pub schedules: BTreeMap<(Name, Name), Schedule>,
     pub dead_letters: BTreeMap<DeadLetterKey, DeadLetter>,
     /// The ids of the messages that `deadLetterTo` has copied.
     pub copied: BTreeSet<String>,
@@ -87,6 +89,17 @@ pub struct Timer {
     pub due: Moment,
     /// Whether it was due while another transaction may have locked its partition.
     pub may_be_postponed: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Schedule {
+    pub cron: &'static str,
+    pub partition: Name,
+    /// The payload is `{"n": number}`.
+    pub number: i64,
+    pub runs_left: Option<i64>,
+    /// The time and the transaction id of a run that is due.
+    pub due: Option<(i64, String)>,
 }
 
 /// Partition id, offset and group.

@@ -154,6 +154,11 @@ impl KeyRing {
         Some(hex(&hmac(&key.hash_key, payload)))
     }
 
+    /// Returns a ring with only the key that encrypts.
+    pub fn first_only(&self) -> Self {
+        Self { keys: self.keys.iter().take(1).cloned().collect() }
+    }
+
     /// Decrypts an envelope. Returns `None` if the text is not an envelope, if no configured key can decrypt it, or if
     /// the envelope was changed.
     pub fn decrypt(&self, envelope: &str) -> Option<Vec<u8>> {

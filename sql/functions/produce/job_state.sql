@@ -1,0 +1,28 @@
+-- Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+--
+-- It shows no payload, writes nothing, and works on a standby.
+--
+-- Arguments:
+--   queue           Queue name.
+--   message_id      The message_id that queen.push returned.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
+-- Result: One of these. A dead letter that was replayed or repaired has the state of the new message.
+--         - scheduled: its time has not come.
+--         - waiting: before the first attempt, or between two. In a queue without groups, it waits for any group.
+--         - running: a consumer has a lease on it. Others see that when the pop has committed.
+--         - done: the group has completed or skipped it. Also if it has failed, and no dead letter of it is kept.
+--         - dead: it is a dead letter, open or discarded.
+--         - unknown: the queue has no such message or group, the message was cancelled, or retention has removed it. A dead
+--           letter stays dead after that, unless its push had a transaction_id.
+-- Errors: QN001 (invalid name); 22023 (consumer_group is NULL, and only named groups read the queue).
+-- Example: SELECT queen.job_state('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
+-- Tables: queen.timer, queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_job_state';
+
+REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;

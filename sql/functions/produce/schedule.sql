@@ -1,0 +1,41 @@
+-- Pushes a message at the times of a cron expression. Creates the schedule, or changes the one with this name.
+--
+-- Each time has one run, with the transaction id cron:NAME:2026-03-29T01:00:00Z. After an outage, one run stands for all
+-- missed times. If a change of the clock skips a time, the run follows right after the change. If a time occurs twice, it
+-- runs once. Expressions with * or / in the minute or the hour keep their interval instead.
+--
+-- Any number of sessions can declare the same schedule. A new payload, partition or headers keep the next time, and so does
+-- a run that is due. Runs are stored like the messages of push with deliver_at, but queen.timer_horizon_days does not apply.
+--
+-- Arguments:
+--   queue      Queue name. The first run creates the queue if it is missing.
+--   name       Name of the schedule in this queue, up to 486 bytes.
+--   cron       Minute, hour, day, month and weekday, or @hourly, @daily, @weekly, @monthly or @yearly. Then optionally a time
+--              zone; the default is UTC. If both day and weekday are restricted, either may match.
+--   payload    Any JSON value.
+--   partition  Partition name.
+--   headers    A JSON object.
+--   runs       End the schedule after this many more runs, unless it is declared again. NULL means never.
+-- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
+--         while a run is due, but not stored yet.
+-- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the call
+--         must write a schedule that has run or changed since the snapshot.
+-- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
+-- Tables: queen.timer (written); queen.queue (read).
+-- Locks: None if nothing must be written. Otherwise, until the transaction ends, the schedule does not run, and other changes
+--        of the tenant's schedules wait.
+CREATE FUNCTION queen.schedule(
+    queue text,
+    name text,
+    cron text,
+    payload jsonb,
+    partition text DEFAULT 'Default',
+    headers jsonb DEFAULT NULL,
+    runs integer DEFAULT NULL
+)
+    RETURNS TABLE (status text, next_run_at timestamptz)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_schedule';
+
+REVOKE ALL ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar;

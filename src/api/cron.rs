@@ -1,0 +1,70 @@
+//! SQL functions that declare, remove and run schedules.
+
+use crate::api::arguments;
+use crate::api::push::{null_payload, report_missing_workers};
+use crate::broker::produce::cron;
+use crate::broker::produce::push::checked;
+use crate::error::Result;
+use crate::pg::datum::Value;
+use crate::pg::function_arguments::{Jsonb, arguments};
+use crate::pg::function_call::Call;
+use crate::pg::table::Tables;
+use crate::settings;
+use crate::tables::cron::Key;
+use pgrx::pg_sys::Datum;
+use queen_core::cron::{Cron, check_name};
+use queen_core::names;
+use queen_core::options::Interface;
+use queen_core::payload::{DEFAULT_PARTITION, PushItem};
+
+arguments! {
+    pub struct ScheduleArguments<'a> {
+        queue: &'a str,
+        name: &'a str,
+        cron: &'a str,
+        payload: Option<Jsonb<'a>>,
+        partition: Option<&'a str>,
+        headers: Option<Jsonb<'a>>,
+        runs: Option<i32>,
+    }
+}
+
+pub fn schedule(call: &Call, args: ScheduleArguments<'_>) -> Result<Datum> {
+    check_name(args.name)?;
+    let times = Cron::parse(args.cron)?;
+    arguments::at_least_one(args.runs, "runs", 1)?;
+    let Jsonb(payload) = args.payload.ok_or_else(|| null_payload("payload"))?;
+    let item = PushItem {
+        headers: args.headers.map(|Jsonb(headers)| headers),
+        ..PushItem::new(args.queue, args.partition.unwrap_or(DEFAULT_PARTITION), payload)
+    };
+    let tables = Tables::default();
+    let push = checked(&tables, settings::tenant()?, item, Interface::Sql)?;
+    let (status, next_run_at) = cron::declare(&tables, &push, args.name, &times, args.runs)?;
+    report_missing_workers();
+    let mut rows = call.rows();
+    rows.put(&[Value::Text(status.as_str()), Value::Time(next_run_at)]);
+    rows.done()
+}
+
+arguments! {
+    pub struct NameArguments<'a> {
+        queue: &'a str,
+        name: &'a str,
+    }
+}
+
+fn key<'a>(args: &NameArguments<'a>) -> Result<Key<'a>> {
+    names::check_queue(args.queue)?;
+    check_name(args.name)?;
+    Ok(Key { tenant: settings::tenant()?, queue: args.queue, name: args.name })
+}
+
+pub fn unschedule(call: &Call, args: NameArguments<'_>) -> Result<Datum> {
+    Ok(call.value(Value::Bool(cron::remove(key(&args)?))))
+}
+
+pub fn run_schedule(call: &Call, args: NameArguments<'_>) -> Result<Datum> {
+    let message_id = cron::run_now(&Tables::default(), key(&args)?)?;
+    Ok(message_id.map_or_else(|| call.null(), |id| call.value(Value::Uuid(id))))
+}

@@ -1,0 +1,27 @@
+//! The SQL function that tells the state of one message.
+
+use crate::api::arguments;
+use crate::broker::inspect::job_state;
+use crate::error::Result;
+use crate::pg::datum::Value;
+use crate::pg::function_arguments::arguments;
+use crate::pg::function_call::Call;
+use crate::pg::table::Tables;
+use crate::settings;
+use pgrx::pg_sys::Datum;
+use queen_core::names;
+
+arguments! {
+    pub struct JobStateArguments<'a> {
+        queue: &'a str,
+        message_id: u128,
+        consumer_group: Option<&'a str>,
+    }
+}
+
+pub fn job_state(call: &Call, args: JobStateArguments<'_>) -> Result<Datum> {
+    let group = arguments::group(args.consumer_group)?;
+    names::check_queue(args.queue)?;
+    let state = job_state::of(&Tables::default(), settings::tenant()?, args.queue, args.message_id, group)?;
+    Ok(call.value(Value::Text(state.as_str())))
+}

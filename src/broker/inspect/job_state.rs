@@ -1,0 +1,116 @@
+//! Tells what a consumer group has done with one message, without locks and without writing.
+//!
+//! Each place is read after the one from which a message moves there, so a message that moves meanwhile is not missed.
+
+use crate::broker::inspect::find_message;
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::State;
+use crate::broker::produce::pending;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::clock;
+use crate::pg::table::Tables;
+use crate::tables::message_fate::{self, Event};
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{self, QUEUE_MODE};
+use crate::tables::{partition, segment, timer};
+use queen_core::id::{self, PartitionTag};
+use queen_core::names;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum JobState {
+    Scheduled,
+    Waiting,
+    Running,
+    Done,
+    Dead,
+    Unknown,
+}
+
+impl JobState {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::Done => "done",
+            Self::Dead => "dead",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// Returns the state of a message for a group. A dead letter that was replayed has the state of its replay.
+///
+/// # Errors
+/// Returns `InvalidArgument` for the default group if only named groups read the queue.
+pub fn of(tables: &Tables, tenant: u128, queue: &str, mut message_id: u128, group: &str) -> Result<JobState> {
+    let (asked, mut queue) = (message_id, queue.to_owned());
+    loop {
+        if pending::contains(tenant, &queue, message_id) {
+            return Ok(JobState::Waiting);
+        }
+        if timer::has_message(tenant, &queue, message_id) {
+            return Ok(JobState::Scheduled);
+        }
+        let state = match queue::find(tables, tenant, &queue)? {
+            Some(queue) => match in_queue(tables, &queue, message_id, group) {
+                // The caller has not chosen the queue of a replay.
+                Err(e) if e.kind == ErrorKind::InvalidArgument && message_id != asked => JobState::Unknown,
+                state => state?,
+            },
+            None => return Ok(JobState::Unknown),
+        };
+        if matches!(state, JobState::Waiting | JobState::Running) {
+            return Ok(state);
+        }
+        match message_fate::last_event(tenant, &queue, group, message_id) {
+            None => return Ok(state),
+            Some(Event::Cancelled) => return Ok(JobState::Unknown),
+            // A replay is a new message, so the chain ends.
+            Some(Event::Replayed { to_queue, as_message }) => (queue, message_id) = (to_queue, as_message),
+        }
+        pgrx::check_for_interrupts!();
+    }
+}
+
+fn in_queue(tables: &Tables, queue: &Queue, message_id: u128, name: &str) -> Result<JobState> {
+    let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)? else {
+        // A dead letter outlives its message. It is indexed by the transaction id, which is by default the message id.
+        let partitions = PartitionTag::of(message_id).map(|tag| partition::with_tag(tables, queue.qid, tag));
+        let transaction_id = id::format(message_id);
+        let is_dead = (partitions.iter().flatten())
+            .any(|partition| message_fate::is_dead_letter(tables, partition.id, &transaction_id, None, name));
+        return Ok(if is_dead { JobState::Dead } else { JobState::Unknown });
+    };
+    let Some(group) = subscription::find(tables, queue.qid, name) else { return without_group(tables, queue, name) };
+    Ok(match (Consumer { tables, queue, partition: &partition, group: &group }).state_of(offset) {
+        State::Unsettled(delivery) if delivery.is_leased(clock::now()) => JobState::Running,
+        State::Unsettled(_) | State::Unreceived => JobState::Waiting,
+        State::Settled => {
+            let Some(stored) = segment::holding(tables, partition.pid, offset) else {
+                // Retention has just removed it.
+                return in_queue(tables, queue, message_id, name);
+            };
+            let frame = stored.frame(offset)?;
+            let frame = frame.as_frame();
+            match message_fate::is_dead_letter(tables, partition.id, &frame.transaction_id_text(), Some(offset), name) {
+                true => JobState::Dead,
+                false => JobState::Done,
+            }
+        }
+    })
+}
+
+/// Returns the state of a stored message for a group that does not exist.
+fn without_group(tables: &Tables, queue: &Queue, name: &str) -> Result<JobState> {
+    let groups = subscription::of_queue(tables, queue.qid);
+    // The group's first pop may be in an open transaction.
+    if groups.is_empty() || groups.iter().any(|group| group.name == name) {
+        return Ok(JobState::Waiting);
+    }
+    if name != QUEUE_MODE {
+        return Ok(JobState::Unknown);
+    }
+    let message = format!("only named consumer groups read queue \"{}\"", names::cut(&queue.name, 64));
+    Err(error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group."))
+}

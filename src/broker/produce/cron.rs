@@ -1,0 +1,275 @@
+//! Schedules: timers that repeat at the times of a cron expression.
+//!
+//! The transaction that stores a run also sets the schedule's next time: the first one after now, and after the last
+//! run. So each time has at most one run, whatever the queue's options or the clock do, and one run stands for all
+//! times of an outage.
+//!
+//! The Rust workers of 0.1.0 push an ordinary timer for each time, whose key and transaction id are those of the run.
+//! Such a timer is dropped when it is due, if a schedule of that name covers its time.
+
+use crate::broker::produce::append::append;
+use crate::broker::produce::encryption::{self, Opener};
+use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::advisory_lock::{Creation, Guard, lock};
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::settings;
+use crate::tables::cron::{self as table, Key, NextRun, Schedule};
+use crate::tables::timer::Timer;
+use crate::tables::{dlq_event, partition, queue};
+use queen_core::cron::{self, Cron};
+use queen_core::{id, names};
+use serde_json::json;
+
+const SECOND: i64 = 1_000_000;
+/// How long an ended schedule remembers its last run. A last run that is further ahead than this was made by a wrong
+/// clock, and the next declaration forgets it.
+const MEMORY: i64 = 86_400 * SECOND;
+/// Pause before the next attempt of a schedule that cannot compute its next time.
+const BROKEN_PAUSE: i64 = 10 * SECOND;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    Created,
+    Unchanged,
+    Changed,
+}
+
+impl Status {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Unchanged => "unchanged",
+            Self::Changed => "changed",
+        }
+    }
+}
+
+/// Creates or changes the schedule that repeats `push`. Returns the time of its next run. Writes and locks nothing if
+/// the stored schedule is as declared.
+pub fn declare(tables: &Tables, push: &Push<'_>, name: &str, cron: &Cron, runs: Option<i32>) -> Result<(Status, i64)> {
+    let key = Key { tenant: push.tenant, queue: &push.queue, name };
+    let stored = table::find(key);
+    let (status, wanted) = declared(tables, stored.as_ref(), push, cron, runs)?;
+    if stored.as_ref() == Some(&wanted) {
+        return Ok((status, wanted.next_run_at));
+    }
+    let stored = lock_for_change(key);
+    let (status, wanted) = declared(tables, stored.as_ref(), push, cron, runs)?;
+    if stored.as_ref() != Some(&wanted) {
+        write(key, &wanted);
+    }
+    Ok((status, wanted.next_run_at))
+}
+
+/// One lock covers all schedules of a tenant, so that transactions can declare them in any order.
+fn lock_for_change(key: Key<'_>) -> Option<Schedule> {
+    lock(Creation::Schedules(key.tenant), IfLocked::Wait);
+    table::lock(key)
+}
+
+/// Returns what a declaration makes of the stored schedule.
+fn declared(
+    tables: &Tables,
+    stored: Option<&Schedule>,
+    push: &Push<'_>,
+    cron: &Cron,
+    runs: Option<i32>,
+) -> Result<(Status, Schedule)> {
+    let now = clock::now();
+    let last_run_at = stored.and_then(|stored| stored.last_run_at).filter(|&last| last <= now + MEMORY);
+    let live = stored.filter(|stored| !stored.has_ended());
+    let has_same_times = live.is_some_and(|live| {
+        (&live.cron, &live.time_zone, live.last_run_at) == (&cron.fields, &cron.zone_name, last_run_at)
+    });
+    let upcoming = next_time(cron, now.max(last_run_at.unwrap_or(now)))?;
+    // A run that is due takes place, even if the expression changes.
+    let next_run_at =
+        live.map(|live| live.next_run_at).filter(|&next| has_same_times || next <= now).unwrap_or(upcoming);
+    let has_same_message = live.is_some_and(|live| {
+        (&*live.partition, live.headers.as_deref()) == (&*push.partition, push.headers.as_deref())
+            && plain_payload(live).is_ok_and(|payload| payload == push.payload)
+    });
+    let status = match live {
+        None => Status::Created,
+        Some(_) if has_same_times && has_same_message => Status::Unchanged,
+        Some(_) => Status::Changed,
+    };
+    let (payload, is_encrypted) = sealed(tables, push, live)?;
+    let schedule = Schedule {
+        cron: cron.fields.clone(),
+        time_zone: cron.zone_name.clone(),
+        partition: push.partition.to_string(),
+        payload,
+        is_encrypted,
+        headers: push.headers.as_deref().map(str::to_owned),
+        next_run_at,
+        runs_left: runs,
+        last_run_at,
+        last_message_id: stored.and_then(|stored| stored.last_message_id).filter(|_| last_run_at.is_some()),
+        created_at: live.map_or(now, |live| live.created_at),
+        updated_at: live.filter(|_| status == Status::Unchanged).map_or(now, |live| live.updated_at),
+    };
+    Ok((status, schedule))
+}
+
+fn next_time(cron: &Cron, after: i64) -> Result<i64> {
+    Ok(from_seconds(cron.next(to_seconds(after))?))
+}
+
+fn to_seconds(time: i64) -> i64 {
+    time.saturating_add(clock::EPOCH_SHIFT).div_euclid(SECOND)
+}
+
+fn from_seconds(seconds: i64) -> i64 {
+    seconds * SECOND - clock::EPOCH_SHIFT
+}
+
+fn plain_payload(schedule: &Schedule) -> Result<String> {
+    if !schedule.is_encrypted {
+        return Ok(schedule.payload.clone());
+    }
+    match Opener::new().open(schedule.payload.as_bytes(), true)? {
+        (payload, false) => Ok(payload.into_owned()),
+        (_, true) => {
+            Err(error(ErrorKind::EncryptionUnavailable, "the schedule is encrypted with a key that is not configured"))
+        }
+    }
+}
+
+/// Returns the payload as the queue stores it today, and whether it is encrypted. So each declaration and each run
+/// moves a schedule to the newest key. Keeps the stored text if that is as good.
+fn sealed(tables: &Tables, push: &Push<'_>, stored: Option<&Schedule>) -> Result<(String, bool)> {
+    let queue = queue::find(tables, push.tenant, &push.queue)?;
+    let Some(ring) = queue.map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten() else {
+        return Ok((push.payload.to_string(), false));
+    };
+    let is_current = |stored: &&Schedule| {
+        stored.is_encrypted && ring.first_only().decrypt(&stored.payload).as_deref() == Some(push.payload.as_bytes())
+    };
+    match stored.filter(is_current) {
+        Some(stored) => Ok((stored.payload.clone(), true)),
+        None => Ok((ring.encrypt(push.payload.as_bytes())?, true)),
+    }
+}
+
+fn write(key: Key<'_>, schedule: &Schedule) {
+    let now = clock::now();
+    let next = |due_at| NextRun {
+        due_at,
+        message_id: id::scheduled(clock::to_unix(due_at), partition::tag(&schedule.partition)),
+    };
+    if schedule.has_ended() {
+        let empty = Schedule { payload: "null".to_owned(), is_encrypted: false, headers: None, ..schedule.clone() };
+        table::put(key, &empty, &next(now + MEMORY));
+    } else {
+        // A search for due timers may have passed an earlier time.
+        let due_at = schedule.next_run_at.max(now);
+        table::put(key, schedule, &next(due_at));
+        transaction::wake_worker_at(due_at);
+    }
+}
+
+/// Ends a schedule, and returns whether there was one.
+pub fn remove(key: Key<'_>) -> bool {
+    let Some(schedule) = lock_for_change(key).filter(|schedule| !schedule.has_ended()) else { return false };
+    write(key, &Schedule { runs_left: Some(0), ..schedule });
+    dlq_event::note("schedule_removed", None, Some(key.queue), &json!({"name": key.name}));
+    true
+}
+
+/// Stores the message of a schedule once more, and returns its id. The schedule does not change.
+pub fn run_now(tables: &Tables, key: Key<'_>) -> Result<Option<u128>> {
+    let Some(schedule) = table::find(key).filter(|schedule| !schedule.has_ended()) else { return Ok(None) };
+    let payload = plain_payload(&schedule)?;
+    let push = Push {
+        headers: schedule.headers.as_deref().map(Into::into),
+        ..Push::new(key.tenant, key.queue, &*schedule.partition, &payload)
+    };
+    let message_id = append(tables, &[push], TransactionPhase::Running)?.first().map(|pushed| pushed.message_id);
+    let detail = json!({"name": key.name, "messageId": message_id.map(id::format)});
+    dlq_event::note("schedule_run", None, Some(key.queue), &detail);
+    Ok(message_id)
+}
+
+/// The due run of a schedule.
+pub struct Run<'a> {
+    pub transaction_id: String,
+    key: Key<'a>,
+    /// The schedule after this run.
+    after: Schedule,
+}
+
+/// What becomes of a due timer.
+pub enum Verdict<'a> {
+    /// Store its message, and delete it.
+    Store,
+    /// Store its message, and call [`advance`].
+    Repeat(Box<Run<'a>>),
+    /// Delete it.
+    Drop,
+    /// Look at it again at this time. It does not keep its place, so the partition's other timers pass it.
+    Defer(i64, String),
+}
+
+/// Decides about a due timer that the caller has locked. Only schedules and the timers of their runs cost a query.
+pub fn judge(timer: &Timer) -> Verdict<'_> {
+    match table::key_of(timer) {
+        Some(key) => judge_schedule(key),
+        None => match cron::parse_run_id(&timer.key).filter(|_| timer.transaction_id.as_ref() == Some(&timer.key)) {
+            Some((name, time)) => {
+                judge_run(Key { tenant: timer.tenant, queue: &timer.queue, name }, from_seconds(time))
+            }
+            None => Verdict::Store,
+        },
+    }
+}
+
+fn judge_schedule(key: Key<'_>) -> Verdict<'_> {
+    let Some(schedule) = table::find(key).filter(|schedule| !schedule.has_ended()) else { return Verdict::Drop };
+    let now = clock::now();
+    let run_at = now.max(schedule.next_run_at);
+    match Cron::new(&schedule.cron, &schedule.time_zone).and_then(|cron| next_time(&cron, run_at)) {
+        Ok(next_run_at) => {
+            let runs_left = schedule.runs_left.map(|runs| runs - 1);
+            let transaction_id = cron::run_id(key.name, to_seconds(schedule.next_run_at));
+            let after = Schedule { next_run_at, runs_left, last_run_at: Some(run_at), ..schedule };
+            Verdict::Repeat(Box::new(Run { transaction_id, key, after }))
+        }
+        Err(problem) => Verdict::Defer(now + BROKEN_PAUSE, problem.message),
+    }
+}
+
+/// Decides about the ordinary timer that a worker of 0.1.0 has pushed for one time of a schedule.
+fn judge_run(key: Key<'_>, time: i64) -> Verdict<'static> {
+    let now = clock::now();
+    // An open declaration may cover the time. One that gets the lock after this begins after `now`.
+    let Some(_guard) = Guard::shared(Creation::Schedules(key.tenant), IfLocked::Skip) else {
+        return Verdict::Defer(now + SECOND, "an open transaction is changing a schedule".to_owned());
+    };
+    let covers = |schedule: Schedule| {
+        schedule.last_run_at.is_some_and(|last| time <= last)
+            || (!schedule.has_ended() && (schedule.next_run_at..=now).contains(&time))
+    };
+    if table::find(key).is_some_and(covers) { Verdict::Drop } else { Verdict::Store }
+}
+
+/// Sets the next time of a schedule whose run `push` is stored as the message `message_id`.
+pub fn advance(tables: &Tables, run: Run<'_>, push: &Push<'_>, message_id: u128) -> Result<()> {
+    let (payload, is_encrypted) = sealed(tables, push, Some(&run.after))?;
+    write(run.key, &Schedule { payload, is_encrypted, last_message_id: Some(message_id), ..run.after });
+    Ok(())
+}
+
+/// Returns queue and problem for each schedule of the tenant that the configured keys cannot decrypt.
+pub fn missing_keys(tenant: u128) -> Vec<(String, String)> {
+    let ring = settings::key_ring().unwrap_or_default();
+    let unreadable = table::encrypted(tenant).into_iter().filter(|(_, _, payload)| ring.decrypt(payload).is_none());
+    let describe = |(queue, name, _): (String, String, String)| {
+        let (name, shown) = (names::cut(&name, 64), names::cut(&queue, 64));
+        (queue, format!("schedule \"{name}\" of queue \"{shown}\" is encrypted with a key that is not configured"))
+    };
+    unreadable.map(describe).collect()
+}

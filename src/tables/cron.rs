@@ -1,0 +1,133 @@
+//! Stores schedules: the rows of the table `timer` that have a cron expression. The key of such a row is a line feed
+//! and the schedule's name, which no client can pass as a timer key.
+
+use crate::pg::spi::{self, uuid};
+use crate::tables::timer::Timer;
+use pgrx::datum::DatumWithOid;
+use pgrx::spi::SpiHeapTupleData;
+
+#[derive(Clone, Copy)]
+pub struct Key<'a> {
+    pub tenant: u128,
+    pub queue: &'a str,
+    pub name: &'a str,
+}
+
+impl<'a> Key<'a> {
+    /// Returns the parameters of [`IS_KEY`].
+    fn values(self) -> Vec<DatumWithOid<'a>> {
+        vec![uuid(self.tenant).into(), self.queue.into(), self.name.into()]
+    }
+}
+
+const IS_KEY: &str = "tenant = $1 AND queue = $2 AND timer_key = chr(10) || $3";
+
+/// A schedule. Times are microseconds since 2000-01-01 UTC.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Schedule {
+    pub cron: String,
+    pub time_zone: String,
+    pub partition: String,
+    pub payload: String,
+    pub is_encrypted: bool,
+    pub headers: Option<String>,
+    pub next_run_at: i64,
+    /// `None` means no limit.
+    pub runs_left: Option<i32>,
+    /// All times up to this one have had their run.
+    pub last_run_at: Option<i64>,
+    pub last_message_id: Option<u128>,
+    pub created_at: i64,
+    pub updated_at: i64,
+}
+
+impl Schedule {
+    /// The row of an ended schedule stays for a while, only to remember `last_run_at`.
+    pub fn has_ended(&self) -> bool {
+        self.runs_left == Some(0)
+    }
+}
+
+const COLUMNS: &str = "cron, time_zone, partition, payload, is_encrypted, headers, next_run_at, runs_left, \
+    last_run_at, last_message_id, created_at, updated_at";
+
+fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Schedule> {
+    Ok(Schedule {
+        cron: row[1].value()?.unwrap_or_default(),
+        time_zone: row[2].value()?.unwrap_or_default(),
+        partition: row[3].value()?.unwrap_or_default(),
+        payload: row[4].value()?.unwrap_or_default(),
+        is_encrypted: row[5].value()?.unwrap_or_default(),
+        headers: row[6].value()?,
+        next_run_at: spi::read_time(&row[7])?.unwrap_or_default(),
+        runs_left: row[8].value()?,
+        last_run_at: spi::read_time(&row[9])?,
+        last_message_id: spi::read_id(&row[10])?,
+        created_at: spi::read_time(&row[11])?.unwrap_or_default(),
+        updated_at: spi::read_time(&row[12])?.unwrap_or_default(),
+    })
+}
+
+pub fn find(key: Key<'_>) -> Option<Schedule> {
+    let statement = format!("SELECT {COLUMNS} FROM queen.timer WHERE {IS_KEY}");
+    spi::select("reading a schedule", &statement, &key.values(), read).pop()
+}
+
+/// Like [`find`], but waits for a transaction that is running or changing the schedule.
+pub fn lock(key: Key<'_>) -> Option<Schedule> {
+    let statement = format!("SELECT {COLUMNS} FROM queen.timer WHERE {IS_KEY} FOR UPDATE");
+    spi::query("locking a schedule", &statement, &key.values(), read).pop()
+}
+
+/// Returns the schedule of a due timer that has [a schedule's name](Timer::schedule).
+pub fn key_of(timer: &Timer) -> Option<Key<'_>> {
+    timer.schedule().map(|name| Key { tenant: timer.tenant, queue: &timer.queue, name })
+}
+
+/// What the row of a schedule does next.
+pub struct NextRun {
+    pub due_at: i64,
+    pub message_id: u128,
+}
+
+/// Creates or replaces a schedule.
+pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun) {
+    const NEXT: &str = "deliver_at, due_at, message_id";
+    let excluded = format!("{NEXT}, {COLUMNS}").replace(", ", ", excluded.");
+    let statement = format!(
+        "INSERT INTO queen.timer (tenant, queue, timer_key, is_from_http, {NEXT}, {COLUMNS}) \
+         VALUES ($1, $2, chr(10) || $3, false, $4, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, \
+                 nullif($14, '-infinity'), $15, $16, $17) \
+         ON CONFLICT (tenant, queue, timer_key) DO UPDATE SET ({NEXT}, {COLUMNS}, last_error) = (excluded.{excluded}, NULL)"
+    );
+    let mut values = key.values();
+    values.extend([
+        spi::time(next.due_at),
+        uuid(next.message_id).into(),
+        schedule.cron.as_str().into(),
+        schedule.time_zone.as_str().into(),
+        schedule.partition.as_str().into(),
+        schedule.payload.as_str().into(),
+        schedule.is_encrypted.into(),
+        schedule.headers.as_deref().into(),
+        spi::time(schedule.next_run_at),
+        schedule.runs_left.into(),
+        spi::time(schedule.last_run_at.unwrap_or(i64::MIN)),
+        schedule.last_message_id.map(uuid).into(),
+        spi::time(schedule.created_at),
+        spi::time(schedule.updated_at),
+    ]);
+    spi::execute("writing a schedule", &statement, &values);
+}
+
+/// Returns queue, name and payload of the tenant's encrypted schedules.
+pub fn encrypted(tenant: u128) -> Vec<(String, String, String)> {
+    // `OFFSET 0` keeps the planner from reading all timers of the tenant.
+    let statement = "SELECT queue, substr(timer_key, 2), payload \
+          FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL OFFSET 0) t WHERE tenant = $1 AND is_encrypted \
+         ORDER BY 1, 2";
+    spi::select("reading schedules", statement, &[uuid(tenant).into()], |row| {
+        let text = |column: usize| row[column].value().map(Option::unwrap_or_default);
+        Ok((text(1)?, text(2)?, text(3)?))
+    })
+}
