@@ -8,16 +8,16 @@ groups:
     rules:
       - alert: ConsumerGroupBehind
         expr: |
-          max by (queue, group) (queen_group_lag_seconds)
+          max by (queue, group) (queen_group_due_seconds)
             * on (queue) group_left (owner, runbook, severity) max by (queue, owner, runbook, severity) (queen_dlq_queue_info)
             > 600
-          or (max by (queue, group) (queen_group_lag_seconds) > 600 unless on (queue) queen_dlq_queue_info)
+          or (max by (queue, group) (queen_group_due_seconds) > 600 unless on (queue) queen_dlq_queue_info)
         for: 5m
         labels:
           severity: '{{ if $labels.severity }}{{ $labels.severity }}{{ else }}warning{{ end }}'
         annotations:
           summary: "Consumer group {{ $labels.group }} is behind on {{ $labels.queue }}"
-          description: "Its oldest unsettled message is {{ $value | humanizeDuration }} old. Check whether its consumers run, and whether one partition blocks them: SELECT * FROM queen.group_partitions WHERE queue = '{{ $labels.queue }}' ORDER BY lag_seconds DESC LIMIT 10.{{ if $labels.owner }} Owner {{ $labels.owner }}, runbook {{ $labels.runbook }}.{{ end }}"
+          description: "A message has been due for {{ $value | humanizeDuration }}, and is not taken. The reason: SELECT consumer_group, due, reason FROM queen.depths() WHERE queue = '{{ $labels.queue }}'.{{ if $labels.owner }} Owner {{ $labels.owner }}, runbook {{ $labels.runbook }}.{{ end }}"
 
       - alert: QueueWithoutReader
         expr: |

@@ -14,7 +14,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     -- Runs on one shard.
     ('one', 'queen_shards.of_queue({queue})', NULL,
      'push push_many pop pop_json configure configure_json drop_queue seek seek_preview pause_group resume_group cancel '
-     'schedule unschedule run_schedule job_state '
+     'schedule unschedule run_schedule job_state run_now job '
      'cancel_timer timer partition_list group_lag rate tail_messages queue_status dlq_purge dlq_note declare_jobs'),
     ('one', 'queen_shards.of_partition({partition_id}::text)', NULL,
      'ack message message_groups message_life read record_reveal record_trace traces dlq_delete'),
@@ -27,12 +27,15 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', '0', NULL, 'compatibility'),
     -- Runs on several shards, and merges their results. `detail` is the order of the rows.
     ('all', 'queen_shards.of_queue_or_all({queue})', NULL,
-     'dlq_count dlq_events dlq_stats find_messages history search_messages verify drop_consumer_group dlq_list_json'),
+     'job_counts dlq_count dlq_events dlq_stats find_messages history search_messages verify drop_consumer_group dlq_list_json'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'failed_at DESC, id DESC', 'dlq dlq_list'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'pending + approved DESC', 'dlq_failures'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C" DESC', 'messages'),
+    ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C"', 'jobs'),
+    -- Without queues, the report goes to shard 0, which also refuses a NULL.
+    ('all', 'coalesce(nullif(ARRAY(SELECT DISTINCT queen_shards.of_queue(q) FROM unnest({queues}) q), ''{}''), ''{0}'')', NULL, 'report_worker'),
     ('all', 'queen_shards.all_shards()', NULL,
-     'delete_traces depths set_subscription status maintain record_counts oldest_transaction find_names dlq_ancestry key_problems'),
+     'delete_traces depths set_subscription status maintain record_counts oldest_transaction find_names find_jobs dlq_ancestry key_problems'),
     ('all', 'queen_shards.all_shards()', 'last_seen_at DESC', 'trace_names'),
     ('all', 'queen_shards.all_shards()', 'created_at DESC, id DESC', 'traces_by_name'),
     ('all', 'ARRAY(SELECT DISTINCT queen_shards.of_partition(id::text) FROM unnest({partition_ids}) id)', NULL, 'messages_at'),
@@ -52,6 +55,6 @@ SELECT f.name, r.kind, r.shards, r.detail
     -- Procedures that run on all shards.
     ('each', NULL, NULL, 'run_maintenance run_replays run_timers'),
     -- Runs in the router.
-    ('local', NULL, NULL, 'help current_tenant actor decode_segment depth offset_before place shorten_texts'),
+    ('local', NULL, NULL, 'help current_tenant actor decode_segment depth job_json offset_before place shorten_texts'),
     ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);

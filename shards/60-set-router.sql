@@ -299,6 +299,9 @@ BEGIN
     IF name = 'queues' THEN
         PERFORM queen_shards.make_reader('queue_options', view, options, settings);
         source := 'queen_shards.queue_options() o LEFT JOIN (SELECT DISTINCT ON (q.queue) q.* FROM queen_shards.queues() q) f ON f.queue = o.queue';
+    ELSIF name = 'workers' THEN
+        -- A worker reports to each shard that has one of its queues.
+        source := '(SELECT DISTINCT ON (w.name, w.consumer_group) * FROM queen_shards.workers() w ORDER BY w.name, w.consumer_group, w.last_seen_at DESC) f';
     ELSIF name = 'maintenance' THEN
         source := '(SELECT min(m.ended_at) AS ended_at, max(m.took) AS took, min(m.next_at) AS next_at, sum(m.lost_hints)::bigint AS lost_hints FROM queen_shards.maintenance() m) f';
     END IF;

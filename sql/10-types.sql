@@ -277,6 +277,50 @@ COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text 
 COMMENT ON COLUMN queen.stored_message.is_redacted IS 'Whether values of the payload and headers are replaced by "[REDACTED]".';
 COMMENT ON COLUMN queen.stored_message.page_cursor IS 'Position of this message. Pass it to messages or search_messages as after to get the messages after this one.';
 
+CREATE TYPE queen.job_entry AS (
+    state            text,
+    queue            text,
+    consumer_group   text,
+    partition        text,
+    partition_id     uuid,
+    "offset"         bigint,
+    message_id       uuid,
+    transaction_id   text,
+    timer_key        text,
+    job_type         text,
+    attempt          int,
+    error            text,
+    traceback        text,
+    failed_at        timestamptz,
+    due_at           timestamptz,
+    running_since    timestamptz,
+    lease_expires_at timestamptz,
+    worker           text,
+    is_ordered       boolean,
+    page_cursor      text
+);
+COMMENT ON TYPE queen.job_entry IS 'A message that is scheduled, or that one consumer group runs or retries.';
+COMMENT ON COLUMN queen.job_entry.state IS 'scheduled, running or retrying.';
+COMMENT ON COLUMN queen.job_entry.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.job_entry.consumer_group IS 'The group that runs or retries the job. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.job_entry.partition_id IS 'Id of the partition. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry."offset" IS 'Offset in the partition. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.message_id IS 'Id of the message.';
+COMMENT ON COLUMN queen.job_entry.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.job_entry.timer_key IS 'Key of a scheduled job, otherwise NULL.';
+COMMENT ON COLUMN queen.job_entry.job_type IS 'The job that the last failure has named, or else the payload''s job_type. NULL if that is missing, redacted or cannot be decrypted.';
+COMMENT ON COLUMN queen.job_entry.attempt IS 'How often the job has started. 0 for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. For a scheduled job, why it could not be stored.';
+COMMENT ON COLUMN queen.job_entry.traceback IS 'Traceback of the last failed attempt, masked as in dead letters.';
+COMMENT ON COLUMN queen.job_entry.failed_at IS 'When the last attempt failed.';
+COMMENT ON COLUMN queen.job_entry.due_at IS 'When a scheduled or retrying job is due. It may be past.';
+COMMENT ON COLUMN queen.job_entry.running_since IS 'When a running job was delivered.';
+COMMENT ON COLUMN queen.job_entry.lease_expires_at IS 'When the lease of a running job ends.';
+COMMENT ON COLUMN queen.job_entry.worker IS 'The worker that has named the lease in its last report, or NULL.';
+COMMENT ON COLUMN queen.job_entry.is_ordered IS 'Whether the job is stored in an ordered partition, where it cannot be cancelled.';
+COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Pass it to jobs as after to get the jobs after this one.';
+
 CREATE TYPE queen.trace_event AS (
     id             uuid,
     queue          text,

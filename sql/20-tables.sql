@@ -6,6 +6,7 @@
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< group_activity     when it was last active, for groupIdleSeconds
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
 --   first_wait                                 since when consumers wait for a group that does not exist yet
@@ -14,6 +15,7 @@
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
 --   processed_message                          messages that consumers have processed (process_once)
 --   timer                                      messages that are stored later, and schedules
+--   worker_report                              what workers last said about themselves
 --   count_history                              message counts of the past, for charts
 --   trace ──< trace_name                       events that consumers recorded about messages; they outlive the queue
 --
@@ -161,6 +163,42 @@ CREATE TABLE queen.delivery (
 CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
 -- Finds a lease by its id, and a message without a lease by its offset.
 CREATE INDEX delivery_lease_idx ON queen.delivery (lease_id, gid, pid, first_offset);
+
+-- What the consumer said about the last failure of a message that is retried. Only failures write here, so a row outlives
+-- its message until maintenance deletes it. It is valid while `failures` equals the count in delivery or cursor, and
+-- failed_at is not before their failing_since. A dump does not contain these rows.
+CREATE TABLE queen.failed_attempt (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    failed_at timestamptz NOT NULL,
+    failures  bigint NOT NULL,
+    job       text,
+    error     text,                        -- these two are masked as in dead letters
+    traceback text
+) USING heap;
+CREATE INDEX failed_attempt_message_idx ON queen.failed_attempt (gid, pid, at_offset, failures);
+ALTER TABLE queen.failed_attempt SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.failed_attempt REPLICA IDENTITY FULL;
+
+-- The last report of each worker. If two transactions have reported under one name, the newest row is valid. A dump does
+-- not contain these rows.
+CREATE TABLE queen.worker_report (
+    tenant         uuid NOT NULL,
+    started_at     timestamptz NOT NULL,
+    seen_at        timestamptz NOT NULL,
+    name           text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    is_stopped     boolean NOT NULL,
+    running        integer NOT NULL,
+    concurrency    integer,
+    library        text,
+    queues         text NOT NULL,          -- separated by line feeds
+    leases         text NOT NULL           -- their ids, separated by commas
+) USING heap;
+CREATE INDEX worker_report_name_idx ON queen.worker_report (tenant, name, consumer_group);
+ALTER TABLE queen.worker_report SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.worker_report REPLICA IDENTITY FULL;
 
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
@@ -427,11 +465,12 @@ CREATE TABLE queen.timer (
     last_message_id uuid,
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
-CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
+-- In both indexes by time, updated_at lets a list continue among a million timers that are due at the same instant.
+CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at, updated_at);
 CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
 CREATE INDEX timer_schedule_idx ON queen.timer (next_run_at) WHERE cron IS NOT NULL;
 -- The next three keys are single expressions, so that the planner cannot prefer an index that matches only the tenant.
-CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at);
+CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at, updated_at);
 -- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.
 CREATE INDEX timer_late_idx ON queen.timer ((tenant::text || queue || pg_catalog.chr(10) || partition), deliver_at, updated_at)
     WHERE due_at > deliver_at;

@@ -478,6 +478,33 @@ COMMENT ON COLUMN queen.schedules.created_at IS 'When the schedule was created.'
 COMMENT ON COLUMN queen.schedules.updated_at IS 'When its expression or message last changed.';
 GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;
 
+CREATE VIEW queen.workers WITH (security_barrier) AS
+SELECT DISTINCT ON (w.name, w.consumer_group)
+       w.name,
+       w.consumer_group,
+       string_to_array(w.queues, chr(10)) AS queues,
+       w.library,
+       w.concurrency,
+       w.running,
+       w.started_at,
+       w.seen_at AS last_seen_at,
+       CASE WHEN w.is_stopped THEN 'stopped'
+            WHEN w.seen_at > clock_timestamp() - interval '30 seconds' THEN 'alive' ELSE 'silent' END AS state
+  FROM queen.worker_report w
+ WHERE w.tenant = (SELECT queen.current_tenant()) AND w.seen_at > (SELECT clock_timestamp() - interval '1 hour')
+ ORDER BY w.name, w.consumer_group, w.seen_at DESC;
+COMMENT ON VIEW queen.workers IS 'Workers of the current tenant that have called report_worker in the last hour. Other consumers are not listed.';
+COMMENT ON COLUMN queen.workers.name IS 'Name of the worker. The libraries use its host and process id.';
+COMMENT ON COLUMN queen.workers.consumer_group IS 'Its consumer group.';
+COMMENT ON COLUMN queen.workers.queues IS 'The queues that it reads.';
+COMMENT ON COLUMN queen.workers.library IS 'Name and version of its library, or NULL.';
+COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run at once, or NULL.';
+COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last report.';
+COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
+COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
+COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
+GRANT SELECT ON queen.workers TO queen_viewer, queen_sidecar;
+
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
   FROM queen.maintenance_progress m

@@ -97,6 +97,10 @@ sql_functions! {
     queen_renew_leases => Writes api::lease::renew_leases;
     queen_renew_lease_json => Writes api::lease::renew_lease_json;
     queen_cancel => Writes api::cancel::cancel;
+    queen_run_now => Writes api::jobs::run_now;
+    queen_report_worker => Writes api::jobs::report_worker;
+    queen_locate_message => Reads api::jobs::locate_message;
+    queen_received_ranges => Reads api::jobs::received_ranges;
     queen_transaction => Writes api::transaction::transaction;
     queen_transaction_json => Writes api::transaction::transaction_json;
     queen_cancel_timer => Writes api::timer::cancel_timer;

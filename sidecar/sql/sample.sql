@@ -10,7 +10,8 @@ groups AS MATERIALIZED (
     SELECT g.consumer_group, g.queue, d.partitions, d.processing, d.partitions_with_lag, d.total_lag, d.active_leases,
            d.leased_partitions, d.settled, g.conflation, g.subscription_mode, g.subscription_timestamp,
            g.subscription_created_at,
-           coalesce(extract(epoch FROM clock_timestamp() - d.oldest_unsettled_at), 0)::float8 AS lag_seconds
+           coalesce(extract(epoch FROM clock_timestamp() - d.oldest_unsettled_at), 0)::float8 AS lag_seconds,
+           greatest(extract(epoch FROM clock_timestamp() - d.due_since), 0)::float8 AS due_seconds
       FROM queen.consumer_groups g
       JOIN depth d ON d.queue = g.queue AND d.consumer_group = g.consumer_group),
 queues AS MATERIALIZED (
@@ -50,8 +51,9 @@ series(name, labels, value) AS MATERIALIZED (
       GROUP BY q.dead_letter_to ORDER BY q.dead_letter_to COLLATE "C" LIMIT 1000)
      UNION ALL
     SELECT v.name, json_build_array(json_build_array('queue', g.queue), json_build_array('group', g.consumer_group)), v.value
-      FROM (SELECT * FROM groups ORDER BY lag_seconds DESC LIMIT 1000) g
-     CROSS JOIN LATERAL (VALUES ('queen_group_pending', g.total_lag), ('queen_group_lag_seconds', g.lag_seconds)) v(name, value))
+      FROM (SELECT * FROM groups ORDER BY due_seconds DESC, lag_seconds DESC LIMIT 1000) g
+     CROSS JOIN LATERAL (VALUES ('queen_group_pending', g.total_lag), ('queen_group_lag_seconds', g.lag_seconds),
+                                ('queen_group_due_seconds', g.due_seconds)) v(name, value))
 SELECT json_build_object(
            'queues', (SELECT coalesce(json_agg(json_build_object(
                                  'id', q.id,
@@ -125,4 +127,5 @@ SELECT json_build_object(
                               ('queen_queue_groups', 'Consumer groups of the queue.'),
                               ('queen_queue_dead_letter_sources', 'Queues that copy their dead letters to this one.'),
                               ('queen_group_pending', 'Unsettled messages of the consumer group.'),
+                              ('queen_group_due_seconds', 'Seconds for which the group''s oldest due message has waited. Those that run, or rest before a retry, do not count.'),
                               ('queen_group_lag_seconds', 'Age of the group''s oldest unsettled message.')) m(name, help)))::text

@@ -151,6 +151,7 @@ impl History {
                     "inProgress": row["inProgress"], "behindSeconds": row["behindSeconds"],
                     "behindSeconds10": self.behind_before(row).map(tenths),
                     "inPerSecond": pushed, "outPerSecond": processed, "paused": row["paused"],
+                    "due": row["due"], "dueSeconds": row["dueSeconds"], "reason": row["reason"], "workers": row["workers"],
                 })
             })
             .collect();

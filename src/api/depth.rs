@@ -1,6 +1,7 @@
 //! SQL functions that count a queue's pending, leased and processed messages, and show the lag of its groups.
 
 use crate::api::arguments;
+use crate::broker::inspect::behind::Backlog;
 use crate::broker::inspect::depth::{self, Depth};
 use crate::broker::inspect::group_lag::{self, WorstFilter};
 use crate::error::Result;
@@ -9,7 +10,9 @@ use crate::pg::function_arguments::{NoArguments, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
-use crate::tables::{queue, subscription};
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{self, Subscription};
+use crate::tables::worker_report::{self, Living};
 use pgrx::pg_sys::Datum;
 
 fn columns(depth: &Depth) -> [Value<'static>; 11] {
@@ -26,6 +29,20 @@ fn columns(depth: &Depth) -> [Value<'static>; 11] {
         Value::Int8(depth.leased_partitions),
         Value::Int8(depth.settled),
     ]
+}
+
+/// Returns the columns `due`, `due_since`, `reason` and `workers`, which are NULL without a group.
+fn backlog_columns(
+    tables: &Tables,
+    queue: &Queue,
+    group: Option<&Subscription>,
+    backlog: &Backlog,
+    living: &Living,
+) -> [Value<'static>; 4] {
+    let Some(group) = group else { return [Value::Null; 4] };
+    let workers = living.get(&(queue.name.clone(), group.name.clone())).copied().unwrap_or(0);
+    let reason = backlog.reason(tables, queue, group, workers);
+    [Value::Int8(backlog.due), Value::opt_time(backlog.due_since), Value::opt_text(reason), Value::Int4(workers)]
 }
 
 arguments! {
@@ -57,17 +74,19 @@ pub fn depth(call: &Call, args: DepthArguments) -> Result<Datum> {
 pub fn depths(call: &Call, _: NoArguments) -> Result<Datum> {
     let tables = Tables::default();
     let mut rows = call.rows();
-    let mut put = |queue: &str, group: Option<&str>, depth: &Depth| {
-        let mut row = vec![Value::Text(queue), Value::opt_text(group)];
+    let living = worker_report::living(&tables, settings::tenant()?);
+    let mut put = |queue: &Queue, group: Option<&Subscription>, depth: &Depth| {
+        let mut row = vec![Value::Text(&queue.name), Value::opt_text(group.map(|group| group.name.as_str()))];
         row.extend(columns(depth));
         row.extend([Value::Int8(depth.partitions_pending), Value::Int8(depth.partitions_with_messages)]);
+        row.extend(backlog_columns(&tables, queue, group, &depth.backlog, &living));
         rows.put(&row);
     };
     for queue in queue::of_tenant(&tables, settings::tenant()?)? {
         let (whole, groups) = depth::of_queue_and_groups(&tables, &queue)?;
-        put(&queue.name, None, &whole);
+        put(&queue, None, &whole);
         for (group, depth) in &groups {
-            put(&queue.name, Some(&group.name), depth);
+            put(&queue, Some(group), depth);
         }
     }
     rows.done()
@@ -89,7 +108,10 @@ pub fn group_lag(call: &Call, args: GroupLagArguments<'_>) -> Result<Datum> {
     let tables = Tables::default();
     let queue = arguments::existing_queue(&tables, args.queue)?;
     let mut rows = call.rows();
+    let living = worker_report::living(&tables, queue.tenant);
     for lag in group_lag::of_groups(&tables, &queue, &filter)? {
+        let [due, due_since, reason, workers] =
+            backlog_columns(&tables, &queue, lag.group.as_ref(), &lag.backlog, &living);
         let group = lag.group.as_ref().map(|group| group.name.clone());
         let (pending, processing, oldest, distribution) =
             (lag.pending, lag.processing, lag.oldest_unsettled_at, lag.distribution);
@@ -100,6 +122,10 @@ pub fn group_lag(call: &Call, args: GroupLagArguments<'_>) -> Result<Datum> {
             Value::opt_time(oldest),
             Value::int8s(&distribution),
             Value::uuids(&lag.worst()),
+            due,
+            due_since,
+            reason,
+            workers,
         ]);
     }
     rows.done()

@@ -17,6 +17,7 @@ pub mod dlq_json;
 pub mod dlq_move;
 pub mod group;
 pub mod job_state;
+pub mod jobs;
 pub mod lease;
 pub mod maintain;
 pub mod messages;

@@ -4,6 +4,7 @@ pub mod advisory_lock;
 pub mod append_offers;
 pub mod change_log;
 pub mod clock;
+pub mod consumer_times;
 pub mod database;
 pub mod datum;
 pub mod error;

@@ -298,7 +298,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 16],
+    slots: [OnceCell<RefCell<Table>>; 18],
 }
 
 macro_rules! tables {
@@ -338,5 +338,7 @@ impl Tables {
         13 compatible_release;
         14 group_activity;
         15 first_wait;
+        16 failed_attempt;
+        17 worker_report;
     }
 }

@@ -11,6 +11,7 @@ pub mod delivery;
 pub mod delivery_hint;
 pub mod dlq_event;
 pub mod dlq_tally;
+pub mod failed_attempt;
 pub mod first_wait;
 pub mod group_activity;
 pub mod hold;
@@ -33,6 +34,7 @@ pub mod timer;
 pub mod trace;
 pub mod transaction_id;
 pub mod version_history;
+pub mod worker_report;
 
 /// Clears this module's caches after a rollback, because the rollback may have removed rows to which the caches point.
 pub fn rolled_back() {

@@ -189,6 +189,19 @@ pub fn delete_of_queue(tenant: u128, queue: &str) -> bool {
     spi::execute("deleting the scheduled messages of a queue", statement, &[uuid(tenant).into(), queue.into()]) > 0
 }
 
+/// Makes the scheduled message with this id due at `now`. Returns whether it was due later, or `None` if there is none.
+/// If a running transaction has changed or deleted it, waits until that transaction ends.
+pub fn make_due(tenant: u128, queue: &str, message_id: u128, now: i64) -> Option<bool> {
+    let statement = format!(
+        "WITH found AS (SELECT timer_key, due_at > $4 AS is_later FROM queen.timer WHERE {IS_MESSAGE} FOR UPDATE), \
+         changed AS (UPDATE queen.timer SET deliver_at = least(deliver_at, $4), due_at = $4 \
+              WHERE (tenant, queue, timer_key) = ($1, $2, (SELECT timer_key FROM found WHERE is_later))) \
+         SELECT is_later FROM found"
+    );
+    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into(), spi::time(now)];
+    spi::query("making a timer due", &statement, &values, |row| row[1].value::<bool>()).pop()?
+}
+
 pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT ctid AS tid, * FROM queen.timer) t \

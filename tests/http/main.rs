@@ -18,6 +18,7 @@ mod fresh_names;
 mod health;
 mod http_details;
 mod invalid_keys;
+mod jobs;
 mod lease;
 mod load;
 mod long_poll;

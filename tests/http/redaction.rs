@@ -69,19 +69,22 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
     ] {
         let query =
             format!("queue={queue}&id={transaction_id}&partitionId={partition}&offset=0&redacted=false{search}");
+        let message_id = text(&format!("SELECT message_id::text FROM queen.messages('{queue}')")).await;
         for (path, methods) in document["paths"].as_object().unwrap() {
             let value = |part| match part {
                 "{queue}" => queue,
                 "{partitionId}" => &partition,
                 "{transactionId}" => &transaction_id,
                 "{timerKey}" => "later",
+                "{messageId}" => &message_id,
                 "{group}" => "g",
                 "{traceName}" => "n",
                 "{id}" if path.starts_with("/api/v1/dlq/plans/") => &plan,
                 "{id}" => &record,
                 part => part,
             };
-            let url = format!("{}?{query}", path.split('/').map(value).collect::<Vec<_>>().join("/"));
+            let more = if path.starts_with("/api/v1/jobs") { "&state=scheduled&text=later" } else { "" };
+            let url = format!("{}?{query}{more}", path.split('/').map(value).collect::<Vec<_>>().join("/"));
             for (method, operation) in methods.as_object().unwrap() {
                 if operation["x-level"] != "read-only" {
                     continue;
@@ -103,6 +106,7 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
         "/api/v1/dlq",
         "/api/v1/dlq/list",
         "/api/v1/dlq/{id}",
+        "/api/v1/jobs/{queue}/{messageId}",
         "/api/v1/messages",
         "/api/v1/messages/life",
         "/api/v1/messages/tail",

@@ -9,7 +9,7 @@ const OPTIONS_LEFT_OUT: &[(&str, &str)] = &[];
 const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
     (
         "background_problems dlq dlq_count dlq_effect dlq_failures dlq_list dlq_list_json dlq_stats due_json hold_reason \
-         oldest_transaction status wait_changes",
+         find_jobs oldest_transaction status wait_changes",
         "only reads",
     ),
     (
@@ -17,7 +17,7 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "is a call that the histories make, in the format of the HTTP API, which the layer http tests",
     ),
     (
-        "delete_traces dlq_note process_once record_counts record_reveal record_trace",
+        "delete_traces dlq_note process_once record_counts record_reveal record_trace report_worker",
         "writes only a table of its own, which no delivery reads",
     ),
     ("declare_jobs", "only chooses options, and stores them as configure does"),

@@ -6,6 +6,7 @@ mod cancel_and_timers;
 mod dead_letters;
 mod dedup;
 mod groups;
+mod job_lists;
 mod maintain;
 mod memory;
 mod parallel;

@@ -40,11 +40,25 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("push_batch", "'[]'", &produce),
         call("flush", "", &produce),
         call("cancel_timer", "'r', 'k'", &produce),
-        call("cancel", &format!("'r', {ID}"), &vec![PRODUCER, OPERATOR, ADMIN]),
         call("schedule", "'r', 's', '0 0 29 2 *', '1'", &vec![PRODUCER, ADMIN, SIDECAR]),
         call("unschedule", "'r', 's'", &vec![PRODUCER, OPERATOR, ADMIN, SIDECAR]),
         call("run_schedule", "'r', 'none'", &operate_or_serve),
         call("job_state", &format!("'r', {unknown_id}"), &vec![PRODUCER, VIEWER, OPERATOR, ADMIN, SIDECAR]),
+        call("cancel", &format!("'r', {ID}"), &vec![PRODUCER, OPERATOR, ADMIN, SIDECAR]),
+        call("run_now", &format!("'r', {ID}"), &operate_or_serve),
+        call("report_worker", "'w', 'x', '{r}'", &consume),
+        call("jobs", "'retrying'", &view_or_serve),
+        call("job", &format!("'r', {ID}"), &view_or_serve),
+        call("job_counts", "", &view_or_serve),
+        call("job_json", "NULL", &view_or_serve),
+        call("find_jobs", "'a'", &view_or_serve),
+        call("job_type_of", "'1'", &nobody),
+        call("locate_message", &format!("'r', {ID}"), &nobody),
+        call("next_timers", "NULL, NULL, 1", &nobody),
+        call("received_jobs", "", &nobody),
+        call("received_ranges", "NULL, NULL, NULL", &nobody),
+        call("scheduled_job", "'r', 'k', false", &nobody),
+        call("time_key", "now()", &nobody),
         call("timer", "'r', 'k'", &view_or_serve),
         ("run_timers", "CALL queen.run_timers(0)".to_owned(), operate_or_serve.clone()),
         call("pop", "'r', 'x'", &consume),
@@ -181,7 +195,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
     ]
 }
 
-const VIEWS: [&str; 10] = [
+const VIEWS: [&str; 11] = [
     "timers",
     "schedules",
     "queues",
@@ -191,6 +205,7 @@ const VIEWS: [&str; 10] = [
     "dlq_depth",
     "dlq_partitions",
     "replay_plans",
+    "workers",
     "maintenance",
 ];
 

@@ -92,7 +92,7 @@ async fn copies_of_dead_letters_need_no_reader() {
         assert_eq!(db.rows(&listed(list)).await, "b.dead\nitself");
     }
     // A group that reads the copies can be behind like any other.
-    db.pop("'graves', 'g', subscription_mode => 'all'").await;
+    db.run("SELECT queen.seek('graves', 'g', to_timestamp => now() - interval '1 hour')").await;
     assert_eq!(kinds(&db).await, "behind no_reader no_reader");
 }
 

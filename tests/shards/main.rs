@@ -3,6 +3,7 @@
 
 mod faults;
 mod http;
+mod jobs;
 mod reference;
 mod rules;
 mod unusual;

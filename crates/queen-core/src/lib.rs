@@ -10,6 +10,7 @@
 
 pub mod ack;
 pub mod actor_name;
+pub mod behind;
 pub mod classify;
 pub mod compatibility;
 pub mod cron;
@@ -38,5 +39,6 @@ pub mod seen_transactions;
 pub mod segment;
 pub mod similar_names;
 pub mod version;
+pub mod worker_report;
 
 pub use error::{Error, ErrorKind};

@@ -135,6 +135,11 @@ pub fn check_trace_name(name: &str) -> Result<(), NameError> {
     check_name("trace", name)
 }
 
+/// Checks the name under which a worker reports.
+pub fn check_worker(name: &str) -> Result<(), NameError> {
+    check_name("worker", name)
+}
+
 /// Checks the event type of a trace (a note that a consumer attaches to a message).
 pub fn check_event_type(name: &str) -> Result<(), NameError> {
     check_name("event type", name)

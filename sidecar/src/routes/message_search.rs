@@ -3,7 +3,7 @@
 use super::context::{Context, HandlerResult, json};
 use super::message_list::MessageList;
 use crate::database::{Param, Statement};
-use crate::error::Problem;
+use crate::error::{CallError, Problem};
 use crate::http::{ids, json_body};
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -76,7 +76,17 @@ pub async fn search(
     let (limit, _) = context.page(200);
     let is_redacted = context.is_redacted()?;
     let params: [Param<'_>; 9] = [&condition, queue, partition, from, to, status, after, &limit, &is_redacted];
-    context.read::<Found>(SEARCH, &params).await?.respond(context, queue.clone()).await
+    context.read::<Found>(SEARCH, &params).await.map_err(explain_syntax)?.respond(context, queue.clone()).await
+}
+
+/// Adds an example to PostgreSQL's complaint about a JSON path, which names only the place.
+fn explain_syntax(error: CallError) -> Problem {
+    match &error {
+        CallError::Refused { state, message } if state == "42601" => {
+            Problem::bad_request(format!("the filter must be a JSON path, such as $.order == 1040: {message}"))
+        }
+        _ => error.into(),
+    }
 }
 
 pub async fn find(context: Context) -> HandlerResult {

@@ -12,6 +12,7 @@ mod dead_letters;
 mod dlq;
 mod health;
 mod inputs;
+mod jobs;
 mod lease;
 mod live_status;
 mod message_list;
@@ -96,6 +97,13 @@ fn administration() -> Router<Shared> {
         .route("/api/v1/messages/life", get(message_search::life))
         .route("/api/v1/messages/reveal", post(message_search::reveal))
         .route("/api/v1/messages/tail", get(message_search::tail))
+        .route("/api/v1/jobs", get(jobs::list))
+        .route("/api/v1/jobs/counts", get(jobs::counts))
+        .route("/api/v1/jobs/find", get(jobs::find))
+        .route("/api/v1/jobs/{queue}/{messageId}", get(jobs::one))
+        .route("/api/v1/jobs/{queue}/{messageId}/run", post(jobs::run))
+        .route("/api/v1/jobs/{queue}/{messageId}/cancel", post(jobs::cancel))
+        .route("/api/v1/workers", get(jobs::workers))
         .route("/api/v1/consumer-groups", get(consumer_groups::list))
         .route("/api/v1/consumer-groups/lagging", get(consumer_groups::lagging))
         .route("/api/v1/consumer-groups/{group}", get(consumer_groups::one).delete(consumer_groups::remove))

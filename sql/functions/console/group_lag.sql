@@ -10,14 +10,15 @@
 -- Result: One row for each consumer group, or one row with consumer_group NULL if the queue has none. distribution contains
 --         seven numbers of partitions that the group reads: those without unsettled messages, and those whose oldest unsettled
 --         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
---         partitions in which the group is furthest behind, and then those that were written last.
+--         partitions in which the group is furthest behind, and then those that were written last. The last four
+--         columns are those of queen.depths.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
 -- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
-                   partition_ids uuid[])
+                   partition_ids uuid[], due bigint, due_since timestamptz, reason text, workers int)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_group_lag';
 

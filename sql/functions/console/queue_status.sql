@@ -15,9 +15,10 @@
 --         - next: the value of after for the next page. null if there is none, or if sort is lag.
 --         - distribution: the group's partitions by lag, as in queen.group_lag.
 --         - partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters",
---           "lastMessageAt"}.
+--           "lastMessageAt"}. deadLetters counts those of the group.
 --         - groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy",
---           "pausedAt", "pausedReason"}, those that are furthest behind first.
+--           "pausedAt", "pausedReason", "due", "dueSeconds", "reason", "workers"}, those that are furthest behind first.
+--           The last four are as in queen.status.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
 -- Example: SELECT queen.queue_status('orders') -> 'distribution';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
@@ -76,12 +77,14 @@ BEGIN
                               'deadLetters', d.n, 'lastMessageAt', p.last_write_at) ORDER BY p.ordinality), '[]')
                      FROM page p
                     CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
-                                         WHERE r.partition_id = p.partition_id AND r.status IN ('pending', 'approved')) d),
+                                         WHERE r.partition_id = p.partition_id AND r.status IN ('pending', 'approved')
+                                           AND coalesce(r.consumer_group = (SELECT c.consumer_group FROM chosen c), true)) d),
                'groups', (
                    SELECT coalesce(json_agg(json_build_object(
                               'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
-                              'pausedReason', s.pause_reason,
+                              'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
+                              'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
                               'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
                                   SELECT e.actor FROM queen.dlq_event e
                                    WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name

@@ -14,8 +14,8 @@
 --   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
 --   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
 --   retries or partitions.
--- - behind: a consumer group that has not processed a message for more than 5 minutes; since is the time of this
---   message.
+-- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the
+--   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
@@ -35,10 +35,16 @@
 --           processed in between.
 --         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
 --           each kind, but up to 50 plans.
---         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first
---           the paused groups, and then those that are furthest behind. behindSeconds is the age of the oldest message
---           that the group has not processed. group is null for a queue with messages that no group reads; such a
---           target of a deadLetterTo is left out.
+--         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused", "due",
+--           "dueSeconds", "reason", "workers"}, first the paused groups, and then those whose messages have been due
+--           longest. behindSeconds is the age of the oldest message that the group has not processed. due counts the waiting
+--           messages that do not rest before a retry, and dueSeconds is how long the first has been due. workers counts the
+--           living rows of queen.workers. group is null for a queue with messages that no group reads; such a target of a
+--           deadLetterTo is left out.
+--         - reason: why messages wait, or null. It is paused; retry_pause (all rest, or wait behind one that does);
+--           rate_limit; concurrency_limit; no_worker (no lease, no open pop, and for 30 seconds no call of a consumer and
+--           no report of a worker); or slow (none of these, and a message has been due for 5 seconds). A standby, or a
+--           server that has not preloaded queen, never says no_worker.
 --         - more: the number of groups that are not in the list.
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
@@ -65,12 +71,16 @@ BEGIN
          WHERE q.tenant = me AND o.target NOT IN ('', q.name)),
     depth AS MATERIALIZED (
         SELECT d.*, round(coalesce(extract(epoch FROM now - d.oldest_unsettled_at), 0), 1) AS behind,
+               CASE WHEN d.consumer_group IS NULL THEN d.oldest_unsettled_at ELSE d.due_since END AS overdue_at,
                d.groups = 0 AND d.queue IN (SELECT c.queue FROM copies c) AS is_archive
           FROM counted d),
     place AS MATERIALIZED (
-        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
+        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
+               coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
+               d.reason, coalesce(d.workers, 0) AS workers,
                s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
-               row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
+               row_number() OVER (ORDER BY s.paused_at IS NULL, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) DESC,
+                                           d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
           FROM depth d
           LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
           LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
@@ -84,7 +94,7 @@ BEGIN
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, m.*
           FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
-                                ORDER BY w.rank LIMIT 50) w
+                                ORDER BY w.behind DESC, w.rank LIMIT 50) w
                  WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
          CROSS JOIN LATERAL (
                (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
@@ -149,11 +159,11 @@ BEGIN
                                    u.consumer_group, u.deliveries))
            FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
          UNION ALL
-        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, json_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
-                    'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
+                    'queue', g.queue, 'group', g.consumer_group, 'count', g.due, 'since', g.overdue_at, 'reason', g.reason)
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
-                  WHERE w.paused_at IS NULL AND w.behind > 300) g
+                  WHERE w.paused_at IS NULL AND w.overdue > 300) g
           WHERE g.place <= 10)
          UNION ALL
         (SELECT 10, NULL, json_build_object(
@@ -204,7 +214,8 @@ BEGIN
                'groups', (SELECT coalesce(json_agg(json_build_object(
                                      'queue', g.queue, 'group', g.consumer_group, 'waiting', g.pending, 'inProgress', g.processing,
                                      'behindSeconds', g.behind, 'stored', g.settled + g.total_lag, 'settled', g.settled,
-                                     'paused', g.paused_at IS NOT NULL) ORDER BY g.rank), '[]')
+                                     'paused', g.paused_at IS NOT NULL, 'due', g.due, 'dueSeconds', g.overdue, 'reason', g.reason,
+                                     'workers', g.workers) ORDER BY g.rank), '[]')
                             FROM place g WHERE max_groups IS NULL OR g.rank <= max_groups),
                'more', (SELECT count(*) FROM place g WHERE g.rank > max_groups))
       INTO result;

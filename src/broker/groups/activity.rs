@@ -1,7 +1,8 @@
-//! Records that a group's consumers are alive, in queues with the option `groupIdleSeconds`. See [`super::idle`].
+//! Records that a group's consumers are alive: in shared memory for the status, and in queues with the option
+//! `groupIdleSeconds` also in a table. See [`super::idle`].
 
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::{clock, consumer_times, transaction};
 use crate::tables::group_activity;
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::queue::Queue;
@@ -19,6 +20,7 @@ pub(super) fn max_lag(queue: &Queue) -> i64 {
 
 /// Records that the group is active now. Returns the stored time, or `None` if the queue keeps idle groups.
 pub fn note(tables: &Tables, queue: &Queue, gid: i64) -> Option<i64> {
+    consumer_times::set(gid);
     if max_lag(queue) == 0 || !transaction::may_write() {
         return None;
     }
@@ -38,6 +40,7 @@ pub fn note_use(tables: &Tables, queue: &Queue, gid: i64) {
 
 /// Like [`note`] for a pop from many queues, which cannot afford a lookup in each.
 pub fn note_all(tables: &Tables, groups: &[(Queue, Subscription)]) {
+    groups.iter().for_each(|(_, group)| consumer_times::set(group.gid));
     for (queue, Subscription { gid, .. }) in groups.iter().filter(|(queue, _)| max_lag(queue) > 0) {
         if SEEN.with(|seen| seen.get(*gid)).is_none_or(|at| clock::now() - at >= max_lag(queue))
             && let Some(at) = note(tables, queue, *gid)

@@ -1,6 +1,7 @@
 //! Counts the messages of a queue by state, for the whole queue and for its consumer groups. A message is **settled**
 //! for a group when the group has processed it successfully, or it has failed for the last time.
 
+use crate::broker::inspect::behind::Backlog;
 use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
 use crate::error::Result;
 use crate::pg::clock;
@@ -29,6 +30,8 @@ pub struct Depth {
     pub settled: i64,
     pub partitions_pending: i64,
     pub partitions_with_messages: i64,
+    /// Only [`of_queue_and_groups`] fills it, for the groups.
+    pub backlog: Backlog,
 }
 
 impl Depth {
@@ -77,7 +80,10 @@ pub fn of_queue(tables: &Tables, queue: &Queue) -> Result<Depth> {
 pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec<(Subscription, Depth)>)> {
     let groups = subscription::of_queue(tables, queue.qid);
     let mut depths: Vec<Depth> = groups.iter().map(|_| Depth::default()).collect();
-    let whole = count(tables, queue, &groups, |n, stored, progress| depths[n].add(tables, stored, progress))?;
+    let whole = count(tables, queue, &groups, |n, stored, progress| {
+        depths[n].add(tables, stored, progress);
+        depths[n].backlog.add(tables, queue, stored, progress);
+    })?;
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }
 

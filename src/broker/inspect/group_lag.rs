@@ -1,5 +1,6 @@
 //! Shows how far the consumer groups of a queue are behind, in one pass over its partitions.
 
+use crate::broker::inspect::behind::Backlog;
 use crate::broker::inspect::depth::each_partition;
 use crate::broker::position::progress::{GroupProgress, SlowestGroup};
 use crate::error::Result;
@@ -23,6 +24,7 @@ pub struct GroupLag {
     /// Number of leased messages.
     pub processing: i64,
     pub oldest_unsettled_at: Option<i64>,
+    pub backlog: Backlog,
     /// A histogram that counts partitions by the age of the oldest message that the group still has to process.
     /// `distribution[0]` is the number of partitions in which the group has caught up. [`LIMITS`] contains the ages
     /// that separate the histogram's buckets.
@@ -35,8 +37,8 @@ pub struct GroupLag {
 
 impl GroupLag {
     fn new(group: Option<Subscription>) -> GroupLag {
-        let (distribution, worst) = Default::default();
-        GroupLag { group, pending: 0, processing: 0, oldest_unsettled_at: None, distribution, worst }
+        let (backlog, distribution, worst) = Default::default();
+        GroupLag { group, pending: 0, processing: 0, oldest_unsettled_at: None, backlog, distribution, worst }
     }
 
     /// Returns the ids of the partitions with the oldest messages that the group still has to process.
@@ -70,6 +72,7 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
             let Some(progress) = progress else { continue };
             let oldest = stored.oldest_unsettled_at(tables, &progress);
             lag.pending += progress.pending;
+            lag.backlog.add(tables, queue, stored, &progress);
             lag.processing += progress.processing;
             lag.oldest_unsettled_at = lag.oldest_unsettled_at.into_iter().chain(oldest).min();
             let band = oldest.map_or(0, |time| 1 + LIMITS.partition_point(|limit| now - time >= *limit));

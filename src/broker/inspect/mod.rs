@@ -1,5 +1,6 @@
 //! Reads messages and progress without changing them.
 
+pub mod behind;
 pub mod browse;
 pub mod depth;
 pub mod find_message;
@@ -8,6 +9,7 @@ pub mod job_state;
 pub mod message_redaction;
 pub mod partition_list;
 pub mod rate;
+pub mod received;
 pub mod status;
 pub mod tail;
 pub mod verify;

@@ -3,16 +3,20 @@
 //!
 //! Everything here describes committed state and this transaction's own work, so callers may delete or decide for good.
 
+mod due;
+
 use super::{Consumer, Position, ordered, parallel};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
+use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
 use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
-use crate::tables::{cursor, parallel_cursor, segment};
+use crate::tables::{parallel_cursor, segment};
+pub use due::Due;
 use queen_core::ack::Lease;
 
 pub struct Progress {
@@ -22,6 +26,8 @@ pub struct Progress {
     pub unsettled: Vec<Delivery>,
     /// False if the group pops only by partition name, and has never named this one.
     pub is_read: bool,
+    /// The cursor, if the group reads the partition in order.
+    pub ordered: Option<Cursor>,
 }
 
 impl Progress {
@@ -59,13 +65,14 @@ impl Consumer<'_> {
     fn progress_with(&self, now: i64, stored: impl Fn() -> Vec<Delivery>) -> Progress {
         let (gid, pid) = self.ids();
         loop {
-            let (upto, unsettled) = match self.position() {
+            let (upto, unsettled, ordered) = match self.position() {
                 Position::Unread => {
-                    return Progress { upto: self.start(), unsettled: Vec::new(), is_read: self.group.registered };
+                    let is_read = self.group.registered;
+                    return Progress { upto: self.start(), unsettled: Vec::new(), is_read, ordered: None };
                 }
                 Position::Ordered(cursor) => {
                     let unsettled = ordered::unsettled(&cursor, now);
-                    (unsettled.last().map_or(cursor.committed, |last| last.last), unsettled)
+                    (unsettled.last().map_or(cursor.committed, |last| last.last), unsettled, Some(cursor))
                 }
                 Position::Parallel(received) => {
                     let (upto, mut open) = parallel::uncommitted(self, received, now);
@@ -80,10 +87,10 @@ impl Consumer<'_> {
                             && !open.iter().any(|range| range.contains(one.first) && range.contains(one.last))
                     });
                     unsettled.append(&mut open);
-                    (upto, unsettled)
+                    (upto, unsettled, None)
                 }
             };
-            return Progress { upto, unsettled, is_read: true };
+            return Progress { upto, unsettled, is_read: true, ordered };
         }
     }
 }
@@ -113,7 +120,7 @@ impl<'a> Readers<'a> {
 
 /// The offsets of a partition's stored messages. Times are microseconds since 2000-01-01 UTC.
 pub struct StoredRange {
-    pid: i64,
+    pub pid: i64,
     /// Offset of the first message that retention has not deleted.
     pub first: i64,
     /// Offset of the last message that was ever stored, or -1 if the partition has never had a message.
@@ -163,6 +170,7 @@ pub struct GroupProgress {
     /// The group's lease that expires first, or `None` if the group has no lease in the partition.
     pub lease: Option<Lease>,
     pub leases: Vec<u128>,
+    pub due: Due,
 }
 
 impl GroupProgress {
@@ -194,13 +202,15 @@ impl GroupProgress {
         let lease = |one: &Delivery| Some(Lease { id: one.lease?, batch_end: one.last, expires_at: one.due_at });
         progress.lease = leased.min_by_key(|delivery| delivery.due_at).and_then(lease);
         progress.leases.dedup();
+        progress.due = Due::of(tables, queue, &received, stored, now);
         Ok(received.is_read.then_some(progress))
     }
 
     /// Returns the progress of a group that has settled all messages up to `settled`, and received no others.
     fn after(settled: i64, stored: &StoredRange) -> GroupProgress {
         let pending = stored.last - settled;
-        GroupProgress { settled, first_pending: settled + 1, pending, processing: 0, lease: None, leases: Vec::new() }
+        let (leases, due) = Default::default();
+        GroupProgress { settled, first_pending: settled + 1, pending, processing: 0, lease: None, leases, due }
     }
 }
 

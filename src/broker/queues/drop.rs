@@ -58,6 +58,9 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
             "DELETE FROM queen.cursor c USING queen.subscription s WHERE s.qid = $1 AND c.gid = s.gid",
             "DELETE FROM queen.parallel_cursor c USING queen.subscription s WHERE s.qid = $1 AND c.gid = s.gid",
             "DELETE FROM queen.delivery d USING queen.subscription s WHERE s.qid = $1 AND d.gid = s.gid",
+            // Maintenance may be deleting these rows, too, in another order.
+            "DELETE FROM queen.failed_attempt WHERE ctid = ANY (ARRAY(SELECT f.ctid FROM queen.failed_attempt f \
+               JOIN queen.subscription s USING (gid) WHERE s.qid = $1 FOR UPDATE OF f SKIP LOCKED))",
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",

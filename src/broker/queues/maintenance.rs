@@ -18,7 +18,7 @@ use crate::pg::{clock, spi};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
-use crate::tables::{compatible_release, dlq_tally, group_activity, queue};
+use crate::tables::{compatible_release, dlq_tally, failed_attempt, group_activity, queue, worker_report};
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -144,6 +144,8 @@ fn tidy() -> Tidied {
     let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows() + group_activity::remove_orphans();
     merge_counters();
     dlq_tally::merge();
+    failed_attempt::remove_outdated();
+    worker_report::remove_old();
     let processed = delete_processed();
     plan::end_expired_plans(None);
     Tidied { orphans, processed }

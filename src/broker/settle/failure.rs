@@ -6,10 +6,12 @@ use crate::broker::dead_letters::file::{self, Failure};
 use crate::broker::position::Consumer;
 use crate::error::Result;
 use crate::tables::delivery::Delivery;
+use crate::tables::failed_attempt::{self, FailedAttempt};
 use queen_core::ack::{AckResult, FailurePolicy, Status};
 use queen_core::classify::{classify, read_report};
 use queen_core::retry::{self, RetryTiming};
 use queen_core::segment::transaction_hash;
+use queen_core::{mask, names};
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -70,6 +72,18 @@ pub fn pause_end(consumer: &Consumer<'_>, delay: Option<i64>, failures: Option<i
     };
     let pause = timing.delay(failures, if timing.jitter > 0.0 { random() } else { 0.5 });
     (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
+}
+
+/// Keeps what the consumer has said about a counted failure, after which the message at `offset` is retried.
+pub fn keep_error(consumer: &Consumer<'_>, offset: i64, failures: i32, ack: &Ack<'_>, now: i64) {
+    if ack.error.or(ack.job).or(ack.traceback).is_none() {
+        return;
+    }
+    let (gid, pid) = consumer.ids();
+    let (job, error) = (ack.job.and_then(names::clean_job_name), ack.error.map(mask::error_text));
+    let traceback = ack.traceback.and_then(mask::traceback);
+    let attempt = FailedAttempt { gid, pid, offset, failed_at: now, failures: failures.into(), job, error, traceback };
+    failed_attempt::replace(consumer.tables, &attempt);
 }
 
 /// Files the first message of `failed` as a dead letter. `ack` has the result of [`status`].

@@ -8,4 +8,5 @@ pub mod last_lease;
 pub mod lease;
 mod ordered;
 mod parallel;
+pub mod run_now;
 mod span;

@@ -47,6 +47,14 @@ pub(super) fn acks(
     let delay = delay.filter(|_| lease.is_some());
     let policy = failure::policy(consumer, cursor.failing_since, delay, now);
     let settlement = settle(&cursor.as_ack_state(), lease, cursor.lease_clock(now), &items, &policy);
+    if settlement.failure_counted {
+        let counted =
+            failures.clone().filter(|(offset, ack)| *offset > cursor.committed && ack.status == Status::Failed);
+        if let Some((_, ack)) = counted.min_by_key(|&(offset, _)| offset) {
+            // The cursor counts the failure for the message that is delivered next.
+            failure::keep_error(consumer, settlement.cursor.committed + 1, settlement.cursor.retries, &ack, now);
+        }
+    }
     if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
         // Without an error text of its own, a dead letter gets the first one of the request.
         let ack = Ack { error: ack.error.or_else(|| acks.iter().find_map(|other| other.error)), ..ack };

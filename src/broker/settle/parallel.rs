@@ -148,6 +148,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
         Verdict::Retried => {
             let (failures, failing_since) = (message.failures.saturating_add(1), message.failing_since.or(Some(now)));
             give_back(consumer, &Delivery { due_at: pause_end(Some(failures)), failures, failing_since, ..*message });
+            failure::keep_error(consumer, message.first, failures, &ack, now);
         }
         Verdict::DeadLetter => failure::file(consumer, message, &ack, span, now)?,
     }
@@ -174,7 +175,7 @@ fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     }
 }
 
-fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
+pub(super) fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery_hints::store_delivery(consumer, delivery);
     // Even if it is due later, waiting consumers must shorten their sleep.
     transaction::wake_consumers(consumer.queue.qid);

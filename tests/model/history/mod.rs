@@ -14,6 +14,7 @@ mod outages;
 mod pops;
 mod pushes;
 mod queues;
+mod run_now;
 mod schedules;
 mod steps;
 mod timers;

@@ -53,6 +53,7 @@ const STEPS: &[Step] = &[
     ("release", 12, AnyMode, History::release),
     ("renew", 14, AnyMode, History::renew),
     ("cancel", 10, FreshSnapshots, History::cancel),
+    ("run_now", 14, FreshSnapshots, History::run_now),
     ("seek", 8, FreshSnapshots, History::seek),
     ("pause", 3, FreshSnapshots, History::pause),
     ("resume", 20, FreshSnapshots, History::resume),

@@ -1,0 +1,19 @@
+-- Part of the lists of jobs: returns the offsets that groups run or retry, in ordered and parallel partitions.
+--
+-- Arguments:
+--   of_queue      Only this queue.
+--   of_group      Only this consumer group.
+--   of_partition  Only this partition.
+-- Result: One row for neighbouring messages with the same state. They are running if running_since is not NULL, and
+--         due_at is then the end of their lease.
+-- Example: SELECT * FROM queen.received_ranges('orders', NULL, NULL);
+-- Tables: Those of depths.
+-- Locks: None.
+CREATE FUNCTION queen.received_ranges(of_queue text, of_group text, of_partition uuid)
+    RETURNS TABLE (consumer_group text, partition_id uuid, gid bigint, pid bigint, first_offset bigint, last_offset bigint,
+                   attempts int, failures int, failing_since timestamptz, due_at timestamptz, lease_id uuid,
+                   running_since timestamptz, is_ordered boolean)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_received_ranges';
+
+REVOKE ALL ON FUNCTION queen.received_ranges(text, text, uuid) FROM PUBLIC;

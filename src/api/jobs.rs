@@ -1,0 +1,126 @@
+//! The SQL functions for operators of jobs, and the report of workers.
+
+use crate::api::arguments;
+use crate::broker::inspect::{find_message, received};
+use crate::broker::position::Consumer;
+use crate::broker::settle::run_now;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::datum::Value;
+use crate::pg::function_arguments::{Jsonb, arguments, null_argument};
+use crate::pg::function_call::Call;
+use crate::pg::table::Tables;
+use crate::settings;
+use crate::tables::partition::{self, Partition};
+use crate::tables::{queue, subscription, worker_report};
+use pgrx::pg_sys::Datum;
+use queen_core::names;
+use queen_core::worker_report::{Details, MAX_QUEUES};
+
+arguments! {
+    pub struct RunNowArguments<'a> {
+        queue: &'a str,
+        message_id: u128,
+        consumer_group: Option<&'a str>,
+    }
+}
+
+pub fn run_now(call: &Call, args: RunNowArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    args.consumer_group.map(names::check_group).transpose()?;
+    let tables = Tables::default();
+    let outcome = run_now::run_now(&tables, settings::tenant()?, args.queue, args.message_id, args.consumer_group)?;
+    Ok(call.value(Value::Text(outcome.as_str())))
+}
+
+arguments! {
+    pub struct ReportArguments<'a> {
+        worker: &'a str,
+        consumer_group: Option<&'a str>,
+        queues: Vec<Option<&'a str>>,
+        details: Option<Jsonb<'a>>,
+    }
+}
+
+pub fn report_worker(_: &Call, args: ReportArguments<'_>) -> Result<Datum> {
+    names::check_worker(args.worker)?;
+    let group = arguments::group(args.consumer_group)?;
+    let mut queues: Vec<&str> =
+        args.queues.into_iter().collect::<Option<_>>().ok_or_else(|| null_argument("a queue"))?;
+    queues.sort_unstable();
+    queues.dedup();
+    if queues.len() > MAX_QUEUES {
+        let problem = format!("a worker can report at most {MAX_QUEUES} queues, got {}", queues.len());
+        return Err(error(ErrorKind::InvalidArgument, problem));
+    }
+    queues.iter().try_for_each(|queue| names::check_queue(queue))?;
+    let details = Details::parse(args.details.map_or("{}", |json| json.0));
+    let details = details.map_err(|problem| error(ErrorKind::InvalidArgument, problem))?;
+    worker_report::replace(&Tables::default(), settings::tenant()?, args.worker, group, &queues, &details);
+    Ok(Datum::null())
+}
+
+arguments! {
+    pub struct LocateArguments<'a> {
+        queue: &'a str,
+        message_id: u128,
+    }
+}
+
+pub fn locate_message(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
+    let (tables, mut rows) = (Tables::default(), call.rows());
+    if let Some(queue) = queue::find(&tables, settings::tenant()?, args.queue)?
+        && let Some((partition, offset)) = find_message::in_queue(&tables, queue.qid, args.message_id)?
+    {
+        rows.put(&[Value::Uuid(partition.id), Value::Int8(offset)]);
+    }
+    rows.done()
+}
+
+arguments! {
+    pub struct ReceivedArguments<'a> {
+        of_queue: Option<&'a str>,
+        of_group: Option<&'a str>,
+        of_partition: Option<u128>,
+    }
+}
+
+pub fn received_ranges(call: &Call, args: ReceivedArguments<'_>) -> Result<Datum> {
+    let (tables, tenant, mut rows) = (Tables::default(), settings::tenant()?, call.rows());
+    let queues = match args.of_queue {
+        Some(name) => queue::find(&tables, tenant, name)?.into_iter().collect(),
+        None => queue::of_tenant(&tables, tenant)?,
+    };
+    for queue in &queues {
+        let mut groups = subscription::of_queue(&tables, queue.qid);
+        groups.retain(|group| args.of_group.is_none_or(|name| name == group.name));
+        let partitions: Box<dyn Iterator<Item = Partition>> = match args.of_partition {
+            _ if groups.is_empty() => continue,
+            Some(id) => Box::new(partition::by_id(&tables, id).into_iter().filter(|one| one.qid == queue.qid)),
+            None => Box::new(partition::all(&tables, queue.qid)),
+        };
+        for partition in partitions {
+            pgrx::check_for_interrupts!();
+            for group in &groups {
+                let consumer = Consumer { tables: &tables, queue, partition: &partition, group };
+                for received::Received { delivery, running_since } in received::of(&consumer) {
+                    rows.put(&[
+                        Value::Text(&group.name),
+                        Value::Uuid(partition.id),
+                        Value::Int8(group.gid),
+                        Value::Int8(partition.pid),
+                        Value::Int8(delivery.first),
+                        Value::Int8(delivery.last),
+                        Value::Int4(delivery.attempts),
+                        Value::Int4(delivery.failures),
+                        Value::opt_time(delivery.failing_since),
+                        Value::Time(delivery.due_at),
+                        Value::opt_uuid(delivery.lease),
+                        Value::opt_time(running_since),
+                        Value::Bool(delivery.tid.is_none() && !consumer.may_share()),
+                    ]);
+                }
+            }
+        }
+    }
+    rows.done()
+}

@@ -1,0 +1,85 @@
+//! Adds up what is due for a group, and gathers the signs from which [`queen_core::behind`] tells why it waits.
+
+use crate::broker::position::progress::{GroupProgress, StoredRange};
+use crate::pg::table::Tables;
+use crate::pg::{clock, consumer_times};
+use crate::tables::queue::Queue;
+use crate::tables::subscription::Subscription;
+use crate::tables::{cursor, delivery};
+use queen_core::behind::{SILENCE, Signs};
+
+/// Maximum number of partitions that are searched for the open transaction of a consumer.
+const MAX_SEARCHED: usize = 1000;
+
+/// What waits for a group in all partitions.
+#[derive(Default)]
+pub struct Backlog {
+    pub due: i64,
+    pub due_since: Option<i64>,
+    pending: i64,
+    processing: i64,
+    /// The leased messages that count towards `concurrency`.
+    in_parallel: i64,
+    resting: i64,
+    behind_pause: i64,
+    /// Due messages in partitions that have reached `partitionConcurrency`.
+    in_full_partitions: i64,
+    /// The partitions with pending messages. To this transaction, those of an open pop are still pending.
+    pids: Vec<i64>,
+}
+
+impl Backlog {
+    pub fn add(&mut self, tables: &Tables, queue: &Queue, stored: &mut StoredRange, progress: &GroupProgress) {
+        let due = progress.due;
+        self.processing += progress.processing;
+        self.in_parallel += if due.is_ordered { 0 } else { progress.processing };
+        if progress.pending == 0 {
+            return;
+        }
+        self.pending += progress.pending;
+        self.due += due.messages;
+        self.resting += due.resting;
+        if due.is_ordered {
+            self.behind_pause += if due.resting > 0 { due.messages } else { 0 };
+        } else if (1..=progress.processing).contains(&queue.options.concurrency_limits().partition.into()) {
+            self.in_full_partitions += due.messages;
+        }
+        let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
+        let new_since = due.first.and_then(|offset| stored.stored_at(tables, offset)).map(|time| time + delay);
+        self.due_since = [self.due_since, due.again_since, new_since].into_iter().flatten().min();
+        if self.pids.len() <= MAX_SEARCHED {
+            self.pids.push(stored.pid);
+        }
+    }
+
+    /// Returns why messages wait. `workers` is the number of the group's living workers.
+    pub fn reason(&self, tables: &Tables, queue: &Queue, group: &Subscription, workers: i32) -> Option<&'static str> {
+        if self.pending == 0 {
+            return None;
+        }
+        let now = clock::now();
+        let is_group_full = (1..=self.in_parallel).contains(&queue.options.concurrency_limits().group.into());
+        let signs = Signs {
+            is_paused: group.paused,
+            due: self.due,
+            due_for: self.due_since.map_or(0, |since| now - since),
+            resting: self.resting,
+            behind_pause: self.behind_pause,
+            is_at_rate_limit: false,
+            is_at_concurrency_limit: is_group_full || self.in_full_partitions + self.behind_pause == self.due,
+            has_consumer: if workers > 0 { Some(true) } else { self.has_consumer(tables, group.gid, now) },
+        };
+        signs.reason()
+    }
+
+    /// Looks for consumers that do not report: a lease, a recent call, or a pop whose transaction is open.
+    fn has_consumer(&self, tables: &Tables, gid: i64, now: i64) -> Option<bool> {
+        if self.processing > 0 || now - consumer_times::latest(gid)? < SILENCE {
+            return Some(true);
+        }
+        let is_in_use = |&pid: &i64| {
+            cursor::changed_by(tables, gid, pid).is_some() || !delivery::uncommitted(tables, gid, pid).is_empty()
+        };
+        Some(self.pids.iter().any(is_in_use))
+    }
+}

@@ -1,0 +1,55 @@
+//! Which of a group's pending messages are due. One that rests before its retry is no backlog.
+
+use super::{Progress, StoredRange};
+use crate::pg::table::Tables;
+use crate::tables::queue::Queue;
+use crate::tables::segment;
+
+/// The pending messages of a group in one partition.
+#[derive(Clone, Copy, Default)]
+pub struct Due {
+    /// Number of messages whose time has come.
+    pub messages: i64,
+    /// The first of them that has been due since it was stored, apart from the queue's delay.
+    pub first: Option<i64>,
+    /// When the first of the others became due again, after a pause or a lease.
+    pub again_since: Option<i64>,
+    /// Number of messages in a pause.
+    pub resting: i64,
+    /// Whether a lease or a pause blocks the whole partition.
+    pub is_ordered: bool,
+}
+
+impl Due {
+    pub(super) fn of(tables: &Tables, queue: &Queue, progress: &Progress, stored: &StoredRange, now: i64) -> Self {
+        let mut due = Self { is_ordered: progress.ordered.is_some(), ..Self::default() };
+        let waiting = progress.unsettled.iter().filter(|one| one.last >= stored.first && !one.is_leased(now));
+        for delivery in waiting {
+            let first = delivery.first.max(stored.first);
+            let since = match &progress.ordered {
+                Some(cursor) => cursor.hinted_at().filter(|_| delivery.first == cursor.committed + 1),
+                None => Some(delivery.due_at),
+            };
+            match since {
+                Some(time) if time > now => {
+                    due.resting += delivery.last - first + 1;
+                    continue;
+                }
+                Some(time) => due.again_since = Some(due.again_since.map_or(time, |other| other.min(time))),
+                None => due.first = due.first.or(Some(first)),
+            }
+            due.messages += delivery.last - first + 1;
+        }
+        let first = (progress.upto + 1).max(stored.first);
+        let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
+        let delayed = (delay > 0 && first <= stored.last)
+            .then(|| segment::first_since(tables, stored.pid, now - delay))
+            .flatten();
+        let end = delayed.map_or(stored.last + 1, |offset| offset.min(stored.last + 1));
+        if first < end {
+            due.messages += end - first;
+            due.first = due.first.or(Some(first));
+        }
+        due
+    }
+}

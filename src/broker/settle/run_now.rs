@@ -1,0 +1,116 @@
+//! Ends the wait of a scheduled message, or the pause before a retry.
+
+use super::parallel;
+use crate::broker::consume::delivery_hints;
+use crate::broker::inspect::find_message;
+use crate::broker::position::progress::State;
+use crate::broker::position::{Consumer, Position};
+use crate::error::Result;
+use crate::pg::row::{IfLocked, Lock};
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::delivery::{self, Delivery};
+use crate::tables::{dlq_event, queue, subscription, timer};
+use queen_core::id;
+use serde_json::json;
+
+/// The outcome of [`run_now`]. Of several groups, the greatest counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Unknown,
+    Done,
+    Waiting,
+    Running,
+    /// The call has made the message due.
+    Due,
+}
+
+impl Outcome {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Done => "done",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::Due => "due",
+        }
+    }
+}
+
+/// Makes a message due now, for one group or for all.
+pub fn run_now(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -> Result<Outcome> {
+    let audit = |group: Option<&str>, was: &str| {
+        let detail = json!({"consumerGroup": group, "messageId": id::format(message_id), "was": was});
+        dlq_event::note("message_run_now", None, Some(queue), &detail);
+    };
+    // The id keeps its time in the future. An append notices that, and lists the message in `transaction_id`.
+    match timer::make_due(tenant, queue, message_id, clock::now()) {
+        Some(true) => {
+            transaction::wake_worker_at(clock::now());
+            audit(None, "scheduled");
+            return Ok(Outcome::Due);
+        }
+        Some(false) => return Ok(Outcome::Waiting),
+        None => {}
+    }
+    let Some(queue) = queue::find(tables, tenant, queue)? else { return Ok(Outcome::Unknown) };
+    let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)? else {
+        return Ok(Outcome::Unknown);
+    };
+    let mut groups = subscription::of_queue(tables, queue.qid);
+    groups.retain(|one| group.is_none_or(|name| name == one.name));
+    // Cursors are locked in the order of the groups' names.
+    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let mut outcome = if groups.is_empty() && group.is_none() { Outcome::Waiting } else { Outcome::Unknown };
+    for group in &groups {
+        let of_group = end_pause(&Consumer { tables, queue: &queue, partition: &partition, group }, offset);
+        if of_group == Outcome::Due {
+            audit(Some(&group.name), "retrying");
+        }
+        outcome = outcome.max(of_group);
+    }
+    Ok(outcome)
+}
+
+fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
+    loop {
+        let delivery = match consumer.state_of(offset) {
+            State::Settled => return Outcome::Done,
+            State::Unsettled(delivery) if delivery.is_leased(clock::now()) => return Outcome::Running,
+            State::Unsettled(delivery) if delivery.due_at > clock::now() => delivery,
+            _ => return Outcome::Waiting,
+        };
+        let has_ended = match delivery.tid {
+            Some(_) => end_parallel_pause(consumer, &delivery, offset),
+            None => end_ordered_pause(consumer, offset),
+        };
+        if has_ended {
+            return Outcome::Due;
+        }
+        pgrx::check_for_interrupts!();
+    }
+}
+
+/// Returns `false` if another transaction has changed the delivery first.
+fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: i64) -> bool {
+    let is_held = delivery::lock(consumer.tables, delivery, IfLocked::Wait) == Lock::Held;
+    if is_held {
+        parallel::remove(consumer, delivery, &[offset].into());
+        parallel::give_back(consumer, &Delivery { first: offset, last: offset, due_at: clock::now(), ..*delivery });
+    }
+    is_held
+}
+
+/// Returns `false` if another transaction has changed the cursor first.
+fn end_ordered_pause(consumer: &Consumer<'_>, offset: i64) -> bool {
+    let Position::Ordered(before) = consumer.lock_for_ack() else { return false };
+    let now = clock::now();
+    let is_pausing = before.committed + 1 == offset && before.not_before.is_some_and(|end| end > now);
+    if is_pausing {
+        let mut after = before.clone();
+        after.not_before = Some(now);
+        delivery_hints::replace_cursor(consumer, &before, &after);
+        transaction::wake_consumers(consumer.queue.qid);
+    }
+    is_pausing
+}

@@ -1,0 +1,92 @@
+//! Stores the last report of each worker. Writers skip locked rows, so they never wait for each other.
+
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Visibility, eq};
+use crate::pg::row::{Row, Tid};
+use crate::pg::table::Tables;
+use crate::pg::{clock, spi};
+use queen_core::behind::SILENCE;
+use queen_core::worker_report::Details;
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+/// Time for which a report is kept, in microseconds. The view `workers` has the same limit.
+const KEPT_FOR: i64 = 3_600_000_000;
+/// Maximum number of workers of a tenant. A further one replaces the one that has been silent longest.
+const MAX_WORKERS: usize = 5000;
+
+struct Stored {
+    tid: Tid,
+    started_at: i64,
+    seen_at: i64,
+    is_stopped: bool,
+}
+
+impl Stored {
+    fn of(row: &Row<'_>) -> Self {
+        Self { tid: row.tid, started_at: row.int8(1), seen_at: row.int8(2), is_stopped: row.bool(5) }
+    }
+
+    fn is_alive(&self, now: i64) -> bool {
+        !self.is_stopped && now - self.seen_at < SILENCE
+    }
+}
+
+/// Replaces the worker's last report.
+pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &[&str], details: &Details) {
+    let (table, now) = (tables.worker_report().borrow(), clock::now());
+    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(name)), eq(3, Value::Text(group))];
+    let newest_first = |keys| {
+        let mut scan = table.scan(0, keys, Visibility::CommittedNow);
+        let mut rows: Vec<Stored> = std::iter::from_fn(|| scan.forward().map(|row| Stored::of(&row))).collect();
+        rows.sort_unstable_by_key(|row| Reverse(row.seen_at));
+        rows
+    };
+    let mut outdated = newest_first(&keys[..]);
+    let started_at = outdated.first().filter(|last| last.is_alive(now)).map_or(now, |last| last.started_at);
+    if outdated.is_empty() {
+        let mut others = newest_first(&keys[..1]);
+        let kept = others.partition_point(|row| now - row.seen_at < KEPT_FOR).min(MAX_WORKERS - 1);
+        outdated = others.split_off(kept);
+    }
+    outdated.iter().for_each(|row| table.delete_unless_locked(row.tid));
+    table.insert_next_state(&[
+        Value::Uuid(tenant),
+        Value::Time(started_at),
+        Value::Time(now),
+        Value::Text(name),
+        Value::Text(group),
+        Value::Bool(details.is_stopped),
+        Value::Int4(details.running),
+        details.concurrency.map_or(Value::Null, Value::Int4),
+        Value::opt_text(details.library.as_deref()),
+        Value::Text(&queues.join("\n")),
+        Value::Text(&details.leases),
+    ]);
+}
+
+/// The number of living workers for each queue and consumer group.
+pub type Living = HashMap<(String, String), i32>;
+
+pub fn living(tables: &Tables, tenant: u128) -> Living {
+    let (table, now) = (tables.worker_report().borrow(), clock::now());
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::LatestSnapshot);
+    let mut newest = HashMap::<_, (Stored, String)>::new();
+    while let Some(row) = scan.forward() {
+        let (worker, stored) = ((row.text(3).to_owned(), row.text(4).to_owned()), Stored::of(&row));
+        if now - stored.seen_at < SILENCE && newest.get(&worker).is_none_or(|other| other.0.seen_at < stored.seen_at) {
+            newest.insert(worker, (stored, row.text(9).to_owned()));
+        }
+    }
+    let mut living = Living::new();
+    for ((_, group), (_, queues)) in newest.iter().filter(|(_, (stored, _))| stored.is_alive(now)) {
+        queues.lines().for_each(|queue| *living.entry((queue.to_owned(), group.clone())).or_default() += 1);
+    }
+    living
+}
+
+pub fn remove_old() {
+    let statement = "DELETE FROM queen.worker_report WHERE ctid = ANY (ARRAY( \
+         SELECT ctid FROM queen.worker_report WHERE seen_at < $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("deleting old reports of workers", statement, &[spi::time(clock::now() - KEPT_FOR)]);
+}

@@ -1,0 +1,80 @@
+//! `run_now`. The model ends the wait or the pause, so the checks of pops and timers demand the message afterwards.
+
+use super::History;
+use super::timers::timers_in_order;
+use super::work::Hold;
+use crate::connection::Json;
+use crate::reference::Name;
+use crate::reference::position::Position;
+use crate::time::{Answer, Moment};
+
+impl History {
+    pub(super) fn run_now(&mut self) {
+        let state = self.state();
+        if let Some(key) = self.random.any(&timers_in_order(&state)).filter(|_| self.random.once_in(3)) {
+            return self.run_timer_now(key);
+        }
+        // Few messages rest, so look for those first.
+        let (mut resting, mut others) = (Vec::new(), Vec::new());
+        for place in state.places() {
+            let position = state.position(&place);
+            let stored = state.partition(&place).stored();
+            for (n, message) in stored.iter().enumerate() {
+                let target = (place.clone(), message.offset, message.id.clone());
+                if self.is_resting(&position, message.offset).is_possible() {
+                    resting.push(target);
+                } else if n + 4 >= stored.len() {
+                    others.push(target);
+                }
+            }
+        }
+        let target = self.random.any(&resting).filter(|_| !self.random.once_in(5));
+        let Some((place, offset, id)) = target.or_else(|| self.random.any(&others)) else { return };
+        let (queue, group) = (place.queue, place.group);
+        let sql = format!("SELECT queen.run_now('{queue}', '{id}', '{group}') -- offset {offset} of {place}");
+        let Some(result) = self.call(&sql) else { return };
+        let mut position = state.position(&place);
+        let (mut progress, is_resting) = (position.progress(offset), self.is_resting(&position, offset));
+        let is_leased = progress.lease.as_ref().map_or(Answer::No, |lease| self.is_live(&place, offset, lease));
+        let is_right = match result.text() {
+            "due" => is_resting.is_possible(),
+            "done" => progress.is_settled,
+            "running" => is_leased.is_possible(),
+            "waiting" => !progress.is_settled && !is_resting.is_sure() && !is_leased.is_sure(),
+            _ => false,
+        };
+        ensure!(is_right, "run_now returns {result} for offset {offset} of {place}");
+        if is_resting.is_possible() {
+            self.hold(Hold::Visit(queue, group, Some(place.partition)));
+        }
+        if result == "due" && position.is_parallel {
+            progress.failures.pause_end = None;
+            self.write_progress(&place, offset, progress);
+        } else if result == "due" {
+            position.failures.pause_end = None;
+            self.write_position(&place, position);
+        }
+    }
+
+    fn is_resting(&self, position: &Position, offset: i64) -> Answer {
+        match position.progress(offset) {
+            progress if progress.is_settled => Answer::No,
+            progress if position.is_parallel => progress.failures.is_pausing(self.now),
+            _ => position.failures.is_pausing(self.now).and(Answer::of(offset == position.floor + 1)),
+        }
+    }
+
+    fn run_timer_now(&mut self, key: (Name, String)) {
+        let mut timer = self.state().timers[&key].clone();
+        let id = timer.push.message_id.as_deref().expect("a timer has an id");
+        let Some(result) = self.call(&format!("SELECT queen.run_now('{}', '{id}')", key.0)) else { return };
+        let is_later =
+            self.now.is_before(timer.due).or(if timer.may_be_postponed { Answer::Maybe } else { Answer::No });
+        let is_right = ["due", "waiting"].contains(&result.text()) && is_later.allows(result == "due");
+        ensure!(is_right, "run_now returns {result} for the timer of {:?}", timer.push);
+        self.hold(Hold::Timer(key.0, key.1.clone()));
+        let (earliest, latest) = (timer.due.earliest.min(self.now.earliest), timer.due.latest.min(self.now.latest));
+        (timer.due, timer.may_be_postponed) = (Moment { earliest, latest }, false);
+        self.change(move |state| _ = state.timers.insert(key.clone(), timer.clone()));
+    }
+}

@@ -1,0 +1,155 @@
+//! `queen.jobs`, `job`, `job_counts` and `find_jobs`.
+
+use crate::support::{Batch, Db};
+
+pub const POP: &str = "'q', 'g', subscription_mode => 'all', batch => 1";
+const PAYLOAD: &str = r#"'{"job_type": "mail", "payload": {"card": "hidden-card"}}'"#;
+
+/// Fails a popped message, which then rests for an hour. `more` are further arguments of `nack`.
+pub async fn fail(db: &Db, popped: &Batch, more: &str) {
+    let nack = format!("SELECT success FROM queen.nack('{}', '{}', delay => '1 hour'{more})", popped.lease, popped.ids);
+    assert_eq!(db.rows(&nack).await, "t");
+}
+
+/// Returns a column of all jobs in a state, read in pages of two.
+async fn in_pages(db: &Db, arguments: &str, column: &str) -> String {
+    let (mut found, mut after) = (Vec::new(), "NULL".to_owned());
+    loop {
+        let page =
+            format!("SELECT {column}, page_cursor FROM queen.jobs({arguments}, after => {after}, max_rows => 2)");
+        let page = db.rows(&page).await;
+        if page.is_empty() {
+            return found.join(" ");
+        }
+        assert!(page.lines().count() <= 2 && found.len() < 20, "{page}");
+        for (value, cursor) in page.lines().filter_map(|line| line.split_once('|')) {
+            found.push(value.to_owned());
+            after = format!("'{cursor}'");
+        }
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_job_shows_its_worker_its_attempt_and_its_last_error() {
+    let db = Db::new().await;
+    let id = db.rows(&format!("SELECT message_id FROM queen.push('q', {PAYLOAD}, transaction_id => 'a')")).await;
+    let shown = async |state: &str| {
+        let columns =
+            "consumer_group, job_type, attempt, error, traceback, worker, due_at > now(), running_since <= now()";
+        db.rows(&format!("SELECT {columns} FROM queen.jobs('{state}')")).await
+    };
+    let counts = async || db.rows("SELECT * FROM queen.job_counts('q', 'g')").await;
+    assert_eq!(counts().await, "0|0|0");
+    let popped = db.pop(POP).await;
+    db.run(&format!(r#"SELECT queen.report_worker('w', 'g', '{{q}}', '{{"leases": ["{}"]}}')"#, popped.lease)).await;
+    assert_eq!((shown("running").await, counts().await), ("g|mail|1|~|~|w|~|t".into(), "0|1|0".into()));
+
+    fail(&db, &popped, ", error => 'at postgres://u:hunter2@db/x', traceback => 'line 1', job => 'Mail'").await;
+    let retrying = shown("retrying").await;
+    assert!(retrying.starts_with("g|Mail|1|at postgres://") && retrying.ends_with("|line 1|~|t|~"), "{retrying}");
+    assert!(!retrying.contains("hunter2"), "{retrying}");
+    assert_eq!((shown("running").await, counts().await), (String::new(), "0|0|1".into()));
+    let found = |text: &str| format!("SELECT queen.find_jobs('{text}') #>> '{{retrying,0,messageId}}'");
+    assert_eq!((db.rows(&found("POSTGRES")).await, db.rows(&found("other")).await), (id.clone(), "~".into()));
+
+    let retry = async |more: &str| {
+        db.run(&format!("SELECT queen.run_now('q', '{id}')")).await;
+        fail(&db, &db.pop(POP).await, more).await;
+    };
+    retry(", error => 'second'").await;
+    db.run("SELECT queen.maintain()").await;
+    assert_eq!(shown("retrying").await, "g|mail|2|second|~|~|t|~");
+    let one = format!("SELECT j ->> 'jobType', j #>> '{{jobs,0,error}}' FROM queen.job('q', '{id}') j");
+    assert_eq!(db.rows(&one).await, "mail|second");
+    assert_eq!(db.rows("SELECT count(*) FROM queen.failed_attempt").await, "1");
+    // A failure without a text must not show the error of the one before it.
+    retry("").await;
+    assert_eq!(shown("retrying").await, "g|mail|3|~|~|~|t|~");
+    retry(", error => 'last'").await;
+
+    db.run(&format!("SELECT queen.run_now('q', '{id}')")).await;
+    db.run(&format!("SELECT queen.ack_lease(lease_id) FROM queen.pop({POP})")).await;
+    db.run("SELECT queen.maintain()").await;
+    assert_eq!((counts().await, db.rows(&one).await), ("0|0|0".into(), "mail|~".into()));
+    assert_eq!(db.rows("SELECT count(*) FROM queen.failed_attempt").await, "0");
+}
+
+#[queen_tests::on_both_engines]
+async fn pages_have_each_job_once() {
+    let db = Db::new().await;
+    db.push("q", "a b c d e").await;
+    db.pop("'q', 'g', subscription_mode => 'all', batch => 5").await;
+    db.pop("'q', 'h', subscription_mode => 'all', batch => 2").await;
+    assert_eq!(in_pages(&db, "'running'", "consumer_group || transaction_id").await, "ga gb gc gd ge ha hb");
+    assert_eq!(in_pages(&db, "'running', 'q', 'h'", "transaction_id").await, "a b");
+    assert_eq!(in_pages(&db, "'running', 'other'", "transaction_id").await, "");
+
+    db.run(
+        "SELECT queen.push(CASE n WHEN 3 THEN 'r' ELSE 'q' END, '1', timer_key => n::text,
+                           deliver_at => now() + (1 + (n = 1)::int) * interval '1 day') FROM generate_series(1, 6) n;
+         UPDATE queen.timer SET updated_at = now() + interval '1 hour', message_id = lpad(timer_key, 32, '0')::uuid
+          WHERE timer_key > '3'",
+    )
+    .await;
+    assert_eq!(in_pages(&db, "'scheduled'", "timer_key").await, "2 3 4 5 6 1");
+    assert_eq!(in_pages(&db, "'scheduled', 'q'", "timer_key").await, "2 4 5 6 1");
+    assert_eq!(db.rows("SELECT * FROM queen.job_counts('q')").await, "5|7|0");
+
+    db.run("SET queen.tenant = '0190aaaa-0000-7000-8000-000000000001'").await;
+    assert_eq!(db.rows("SELECT * FROM queen.job_counts()").await, "0|0|0");
+    assert_eq!(db.rows("SELECT queen.job('q', lpad('4', 32, '0')::uuid)").await, "~");
+    assert_eq!(db.rows("SELECT queen.find_jobs(lpad('4', 32, '0')::uuid::text) -> 'scheduled'").await, "[]");
+    for arguments in
+        ["'dead'", "NULL", "'running', after => 'x'", "'scheduled', after => ''", "'running', max_rows => -1"]
+    {
+        assert_eq!(db.sqlstate(&format!("SELECT queen.jobs({arguments})")).await, "22023", "{arguments}");
+    }
+}
+
+#[tokio::test]
+async fn a_scheduled_job_is_found_by_id_and_key_and_obeys_redaction() {
+    let db = Db::new().await;
+    db.run("SET queen.encryption_keys = 'one:0101010101010101010101010101010101010101010101010101010101010101'").await;
+    db.configure("q", r#"{"encryptionEnabled": true, "deadLetterPayload": "redact"}"#).await;
+    let id = db
+        .rows(&format!("SELECT message_id FROM queen.push('q', {PAYLOAD}, delay => '1 day', timer_key => 'K')"))
+        .await;
+    for text in [" K", &id.to_uppercase()] {
+        assert_eq!(db.rows(&format!("SELECT queen.find_jobs('{text}') #>> '{{scheduled,0,messageId}}'")).await, id);
+    }
+    for (redacted, expected) in [(false, "mail|mail|t|scheduled"), (true, "~|~|f|scheduled")] {
+        let shown = format!(
+            "SELECT l.job_type, j ->> 'jobType', j::text LIKE '%hidden-card%', j #>> '{{jobs,0,state}}'
+               FROM queen.jobs('scheduled', redacted => {redacted}) l, queen.job('q', '{id}', {redacted}) j"
+        );
+        assert_eq!(db.rows(&shown).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_schedule_is_found_by_name_but_is_no_scheduled_job() {
+    let db = Db::new().await;
+    db.run("SELECT queen.schedule('q', 'Nightly report', '0 0 29 2 *', '1')").await;
+    assert_eq!(db.rows("SELECT queen.find_jobs('night') #>> '{schedules,0,name}'").await, "Nightly report");
+    let as_job = "SELECT (SELECT count(*) FROM queen.jobs('scheduled')), (queen.job_counts()).scheduled,
+                         queen.job('q', message_id), queen.run_now('q', message_id) FROM queen.timer";
+    assert_eq!(db.rows(as_job).await, "0|0|~|unknown");
+}
+
+#[tokio::test]
+async fn the_search_finds_dead_letters_by_job_and_error() {
+    let db = Db::new().await;
+    db.push("q", "a").await;
+    fail(&db, &db.pop(POP).await, ", status => 'dlq', error => 'KeyError: total', job => 'invoice'").await;
+    for (text, expected) in [("keyerror", "1"), ("Invoice", "1"), ("%", "~"), (" ", "~")] {
+        assert_eq!(db.rows(&format!("SELECT queen.find_jobs('{text}') #>> '{{failures,0,count}}'")).await, expected);
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn dropping_a_queue_deletes_the_errors_of_its_retries() {
+    let db = Db::new().await;
+    db.push("q", "a").await;
+    fail(&db, &db.pop(POP).await, ", error => 'boom'").await;
+    assert_eq!(db.rows("SELECT queen.drop_queue('q'); SELECT count(*) FROM queen.failed_attempt").await, "t\n0");
+}

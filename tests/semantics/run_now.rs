@@ -1,0 +1,62 @@
+//! `queen.run_now`.
+
+use crate::job_lists::{POP, fail};
+use crate::support::Db;
+
+const AUDIT: &str = "SELECT actor, consumer_group, detail ->> 'was' FROM queen.dlq_events(action => 'message_run_now')";
+
+#[queen_tests::on_both_engines]
+async fn a_scheduled_message_runs_early_and_is_still_found_by_its_id() {
+    let db = Db::new().await;
+    let id = db.rows("SET queen.actor = 'ada'; SELECT message_id FROM queen.push('q', '1', delay => '1 day')").await;
+    let run_now = format!("SELECT queen.run_now('q', '{id}')");
+    assert_eq!(db.rows(&format!("SELECT queen.run_now('r', '{id}')")).await, "unknown");
+    assert_eq!(db.rows(&format!("{run_now}; {run_now}")).await, "due\nwaiting");
+    // The background worker may be storing the message already.
+    while db.rows("SELECT count(*) FROM queen.timers WHERE deliver_at <= now()").await == "1" {
+        db.run("CALL queen.run_timers(0)").await;
+    }
+    assert_eq!(db.pop(POP).await.ids, id);
+    assert_eq!(db.rows(&run_now).await, "running");
+    let ack = format!(
+        "SELECT a.success FROM queen.group_partitions p, queen.ack(p.partition_id, '{id}', 'completed', 'g') a"
+    );
+    assert_eq!(db.rows(&ack).await, "t");
+    assert_eq!(db.rows(&run_now).await, "done");
+    assert_eq!(db.rows(AUDIT).await, "ada|~|scheduled");
+    db.verify().await;
+}
+
+#[queen_tests::on_both_engines]
+async fn a_pause_ends_only_for_the_named_group_and_only_with_the_commit() {
+    let db = Db::new().await;
+    let id =
+        db.rows("SET queen.actor = 'ada'; SELECT message_id FROM queen.push('q', '1', transaction_id => 'a')").await;
+    let pops = [POP, "'q', 'h', subscription_mode => 'all'"];
+    for pop in pops {
+        fail(&db, &db.pop(pop).await, "").await;
+    }
+    let run_now = |group: &str| format!("SELECT queen.run_now('q', '{id}', {group})");
+    db.run(&format!("BEGIN; {}; ROLLBACK", run_now("NULL"))).await;
+    assert_eq!(db.rows(&run_now("'nobody'")).await, "unknown");
+    assert_eq!(db.pop(pops[0]).await.ids, "");
+    assert_eq!(db.rows(&run_now("'g'")).await, "due");
+    assert_eq!(db.rows(&run_now("'g'")).await, "waiting");
+    assert_eq!((db.pop(pops[0]).await.attempt, db.pop(pops[1]).await.ids), (2, String::new()));
+    assert_eq!(db.rows(&run_now("NULL")).await, "due");
+    assert_eq!(db.pop(pops[1]).await.ids, "a");
+    assert_eq!(db.rows(AUDIT).await, "ada|g|retrying\nada|h|retrying");
+    db.verify().await;
+}
+
+#[queen_tests::on_both_engines]
+async fn the_commit_tells_waiting_consumers() {
+    let db = Db::new().await;
+    let id = db.rows("SELECT message_id FROM queen.push('q', '1', transaction_id => 'a')").await;
+    fail(&db, &db.pop(POP).await, "").await;
+    let start = db.rows("CALL queen.wait_changes(NULL, 0)").await;
+    let position = start.split('"').nth(3).expect("a position");
+    db.run(&format!("SELECT queen.run_now('q', '{id}')")).await;
+    let changes = db.rows(&format!("CALL queen.wait_changes('{position}', 0)")).await;
+    assert!(changes.contains(r#""q""#), "{changes}");
+}
