@@ -8,6 +8,7 @@
 --                    ├────< delivery           its received messages there, until they are settled
 --                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< group_activity     when it was last active, for groupIdleSeconds
+--                    ├────< rate_window        its recent pops, for rateLimit
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
 --   first_wait                                 since when consumers wait for a group that does not exist yet
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
@@ -101,6 +102,21 @@ CREATE TABLE queen.group_activity (
 CREATE INDEX group_activity_gid_at_idx ON queen.group_activity (gid, at);
 ALTER TABLE queen.group_activity SET (vacuum_truncate = off);
 ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
+
+-- The recent pops of a consumer group, in queues with the option rateLimit. Uncommitted rows count, too. A dump does not
+-- contain these rows, so the window is empty after a restore.
+CREATE TABLE queen.rate_window (
+    gid      bigint NOT NULL,
+    total    bigint NOT NULL,              -- running number of the pop's last delivery
+    messages bigint NOT NULL,
+    at       timestamptz NOT NULL,
+    expired  bigint NOT NULL               -- the deliveries up to this number had left the window
+) USING heap;
+CREATE INDEX rate_window_gid_total_idx ON queen.rate_window (gid, total);
+ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
 
 -- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
 CREATE TABLE queen.first_wait (

@@ -34,8 +34,8 @@ pub enum Creation {
     /// The queue's option `parallel`: shared by a group's first parallel pop from a partition until it has written its
     /// cursor, and exclusive to reduce the option.
     ParallelOption(i64),
-    /// Makes the pops of a consumer group with a concurrency limit take turns: each pop holds this lock only until it
-    /// has leased its messages.
+    /// Makes the pops of a consumer group with a concurrency or rate limit take turns: each pop holds this lock only
+    /// until it has leased its messages.
     Concurrency(i64),
     /// Keeps a queue from being dropped while one of its consumer groups is added or changed: the changing transaction
     /// takes this lock in shared mode, and the dropping transaction in exclusive mode.

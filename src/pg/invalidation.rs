@@ -1,6 +1,7 @@
 //! Tells all backends that queues, groups or the compatibility have changed, so that they clear their caches.
 #![allow(unsafe_code)]
 
+use crate::pg::database;
 use crate::pg::table_layout::{COMPATIBLE_RELEASE, LAYOUTS, PARTITION, QUEUE, SUBSCRIPTION};
 use pgrx::pg_sys::{self, Datum, Oid};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -70,6 +71,14 @@ pub fn queues_changed() {
     QUEUE_GENERATION.fetch_add(1, Relaxed);
     // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
     unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[QUEUE].oid(0)) }
+}
+
+/// Raises [`queue_generation`] in every backend now, whether this transaction commits or not.
+pub fn queues_changed_at_once() {
+    let (id, table) = (pg_sys::SHAREDINVALRELCACHE_ID as i8, LAYOUTS[QUEUE].oid(0));
+    let rc = pg_sys::SharedInvalRelcacheMsg { id, dbId: database::current(), relId: table };
+    // SAFETY: PostgreSQL copies the message, and a backend may be told at any time to read a table's definition again.
+    unsafe { pg_sys::SendSharedInvalidMessages(&pg_sys::SharedInvalidationMessage { rc }, 1) }
 }
 
 /// When the library is loaded, registers the callback that receives PostgreSQL's notifications about changed tables.

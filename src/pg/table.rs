@@ -298,7 +298,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 18],
+    slots: [OnceCell<RefCell<Table>>; 19],
 }
 
 macro_rules! tables {
@@ -340,5 +340,6 @@ impl Tables {
         15 first_wait;
         16 failed_attempt;
         17 worker_report;
+        18 rate_window;
     }
 }

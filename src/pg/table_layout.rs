@@ -18,7 +18,7 @@ const fn layout(name: &'static CStr, columns: usize, indexes: &'static [&'static
     Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
-pub static LAYOUTS: [Layout; 18] = [
+pub static LAYOUTS: [Layout; 19] = [
     layout(c"queue", 5, &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
@@ -56,6 +56,7 @@ pub static LAYOUTS: [Layout; 18] = [
     layout(c"first_wait", 4, &[c"first_wait_group_idx"]),
     layout(c"failed_attempt", 8, &[c"failed_attempt_message_idx"]),
     layout(c"worker_report", 11, &[c"worker_report_name_idx"]),
+    layout(c"rate_window", 5, &[c"rate_window_gid_total_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].

@@ -219,6 +219,16 @@ pub fn each_due<E>(
     Ok(())
 }
 
+/// Returns the partition's hints that have become due since this backend last asked, and now and then all due ones.
+/// Leaves out those that another transaction is changing.
+pub fn recent_of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<DueHint> {
+    let (scan, now) = (BoundedScan::begin(Scanned::HintsOfPartition { gid, pid }), clock::now());
+    let found = between(tables, gid, (scan.from(), now), Some(pid), usize::MAX);
+    scan.end();
+    let due = |hint| DueHint { hint, in_progress: None, others_wait: false, is_oldest: true, visited_until: now };
+    found.into_iter().filter(|(_, is_changing)| !is_changing).map(|(hint, _)| due(hint)).collect()
+}
+
 /// Returns the lowest group id from `gid` on that may have messages now or later, or `i64::MAX` if there is none, so
 /// that the caller can skip groups without messages. The argument `candidates` is the number of index lookups, one per
 /// consumer group, that the caller would need without this function.

@@ -4,6 +4,7 @@ use crate::pg::advisory_lock::{Creation, lock, share, unlock};
 use crate::pg::datum::Value;
 use crate::pg::hash::hashtext;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
+use crate::pg::invalidation::queues_changed_at_once;
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
@@ -13,6 +14,7 @@ use crate::tables::new_name;
 use crate::tables::{queue, segment, transaction_id};
 use queen_core::id::{PartitionTag, partition_id};
 use queen_core::payload::DEFAULT_PARTITION;
+use queen_core::priority;
 
 #[derive(Clone)]
 pub struct Partition {
@@ -123,6 +125,13 @@ pub fn is_known(tables: &Tables, pid: i64) -> bool {
     scan.forward().is_some()
 }
 
+/// Returns the `pid` of the partition with this name, even if another transaction is creating or dropping it.
+pub fn known_pid(tables: &Tables, qid: i64, name: &str) -> Option<i64> {
+    let table = tables.partition().borrow();
+    let keys = [eq(1, Value::Int8(qid)), eq(2, Value::Text(name))];
+    table.scan(0, &keys, Visibility::IncludingUncommitted).forward().map(|row| row.int8(0))
+}
+
 /// Prevents other transactions from creating partitions of this queue until this transaction ends. Waits until all
 /// running transactions that have created partitions of this queue have ended. To drop the queue, the caller must also
 /// lock the queue's row, because some transactions that create partitions lock only that row ([`prevent_drop`]).
@@ -186,6 +195,9 @@ fn create(tables: &Tables, qid: i64, name: &str) -> Partition {
         Value::Uuid(id),
         Value::Time(created_at),
     ]);
+    if priority::is_reserved(name) {
+        queues_changed_at_once();
+    }
     Partition { pid, qid, name: name.to_owned(), id, created_at, tid }
 }
 

@@ -14,6 +14,7 @@ pub const MAX_REMEMBERED: usize = 10_000;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scanned {
     Hints { gid: i64 },
+    HintsOfPartition { gid: i64, pid: i64 },
     Deliveries { gid: i64, pid: i64 },
 }
 

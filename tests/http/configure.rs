@@ -14,7 +14,7 @@ fn default_options() -> Value {
         "redactionAllow": [], "requireApproval": false, "owner": "", "runbook": "", "severity": "", "deadLetterEffect": "",
         "retryBackoff": "none", "retryMaxDelay": 0, "retryJitter": 0, "maxElapsedSeconds": 0, "maxDeliveries": 0,
         "deadlines": false, "autoPauseCount": 0, "autoPauseSeconds": 300, "groupIdleSeconds": 0,
-        "parallel": "none", "concurrency": 0, "partitionConcurrency": 0,
+        "parallel": "none", "concurrency": 0, "partitionConcurrency": 0, "rateLimit": 0, "ratePeriodSeconds": 1,
     })
 }
 
@@ -30,7 +30,7 @@ fn non_default_options() -> Value {
         "redactionAllow": ["$.id"], "requireApproval": true, "owner": "o", "runbook": "https://r", "severity": "s", "deadLetterEffect": "shop.effect",
         "retryBackoff": "exponential", "retryMaxDelay": 60_000, "retryJitter": 0.5, "maxElapsedSeconds": 600,
         "maxDeliveries": 9, "deadlines": true, "autoPauseCount": 4, "autoPauseSeconds": 60, "groupIdleSeconds": 90,
-        "parallel": "all", "concurrency": 40, "partitionConcurrency": 1,
+        "parallel": "all", "concurrency": 40, "partitionConcurrency": 1, "rateLimit": 14, "ratePeriodSeconds": 2,
     })
 }
 

@@ -1,4 +1,6 @@
 //! Tests of the HTTP API: they start the sidecar (queen's HTTP server) as a process and send requests over TCP.
+// `json!` needs more than the default limit for an object with all queue options.
+#![recursion_limit = "256"]
 
 mod ack;
 mod admin_routes;
@@ -20,6 +22,7 @@ mod http_details;
 mod invalid_keys;
 mod jobs;
 mod lease;
+mod limits;
 mod load;
 mod long_poll;
 mod maintenance;

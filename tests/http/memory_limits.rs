@@ -45,7 +45,7 @@ fn take_peak(http: &Sidecar) -> usize {
     line.split_whitespace().next().and_then(|kib| kib.parse::<usize>().ok()).expect("a number") * 1024
 }
 
-async fn metric(http: &Sidecar, name: &str) -> usize {
+pub async fn metric(http: &Sidecar, name: &str) -> usize {
     let text = http.get("/metrics/prometheus").await.text;
     let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("{name}: {text}"));
     line.trim().parse::<f64>().expect("a number") as usize

@@ -18,7 +18,7 @@ use runner::{Report, side_by_side, start_cluster};
 use std::time::{Duration, Instant, SystemTime};
 
 /// The seeds below this number always run.
-const FIXED_SEEDS: u64 = 24;
+const FIXED_SEEDS: u64 = 28;
 
 /// Further seeds whose histories have found a fault. They find it only as long as steps are drawn in the same way.
 const REGRESSIONS: &[u64] = &[28, 32, 40];

@@ -35,6 +35,8 @@ pub const OPTIONS: &[Values] = &[
     ("parallel", &[r#""default""#, r#""none""#, r#""all""#]),
     ("concurrency", &["0", "1", "3"]),
     ("partitionConcurrency", &["0", "1", "2"]),
+    ("rateLimit", &["0", "3", "40"]),
+    ("ratePeriodSeconds", &["1", "3600"]),
     ("groupIdleSeconds", &["0", "1", "3600"]),
     ("encryptionEnabled", &["false", "true"]),
     ("delayedProcessing", &["0", "1"]),

@@ -2,7 +2,7 @@
 //! Every theme can still draw every option and every step.
 
 use crate::options::Values;
-use crate::reference::{Name, QUEUE_MODE};
+use crate::reference::{LOW, Name, QUEUE_MODE, URGENT};
 
 /// Starts with the messages that are stored after its first pop.
 pub const LATE: Name = "late";
@@ -43,7 +43,7 @@ const WIDE: Theme = Theme {
 const NARROW: Theme = Theme { queues: &["a"], partitions: &["Default"], groups: &["g"], calm: 12, ..WIDE };
 
 /// A seed has the theme at its remainder. Adding a theme thus changes all histories.
-pub const THEMES: [Theme; 12] = [
+pub const THEMES: [Theme; 14] = [
     WIDE,
     Theme { name: "ordered", queues: &["a"], options: &[("parallel", &[NONE])], calm: 5, ..WIDE },
     Theme {
@@ -141,6 +141,23 @@ pub const THEMES: [Theme; 12] = [
         ],
     },
     Theme { name: "one queue", queues: &["a"], partitions: &["Default", "one"], calm: 4, ..WIDE },
+    Theme {
+        name: "priorities",
+        partitions: &["Default", "one", URGENT, LOW],
+        groups: &["g", "g", "g", QUEUE_MODE, NEWEST],
+        options: &[("parallel", &[r#""default""#, NONE, ALL]), ("concurrency", &["0", "0", "3"])],
+        calm: 8,
+        phrases: &["push_many push_many push_many pop consume pop_matching consume next"],
+        ..WIDE
+    },
+    Theme {
+        name: "rate limit",
+        partitions: &["Default", "one", URGENT, LOW],
+        groups: &["g", "g", "g", NEWEST],
+        options: &[("rateLimit", &["2", "5", "9"]), ("ratePeriodSeconds", &["1", "1", "1", "3600"])],
+        phrases: &["push_many push_many 1:begin 1:pop pop pop 1:commit sleep pop"],
+        ..NARROW
+    },
 ];
 
 pub fn of_seed(seed: u64) -> &'static Theme {

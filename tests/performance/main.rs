@@ -7,6 +7,7 @@ mod dead_letters;
 mod dedup;
 mod groups;
 mod job_lists;
+mod limits;
 mod maintain;
 mod memory;
 mod parallel;

@@ -4,6 +4,7 @@
 mod faults;
 mod http;
 mod jobs;
+mod limits;
 mod reference;
 mod rules;
 mod unusual;

@@ -30,6 +30,8 @@ pub mod names;
 pub mod options;
 pub mod parallel;
 pub mod payload;
+pub mod priority;
+pub mod rate_limit;
 pub mod redact;
 pub mod replay_headers;
 pub mod replay_plan;

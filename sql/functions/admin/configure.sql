@@ -1,7 +1,7 @@
 -- Creates a queue or changes its options. Returns all options with their values.
 -- With mode merge, options that the call does not name keep their value; with replace, they get their default.
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
--- partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
+-- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
 -- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
 -- instead of 300.

@@ -3,6 +3,7 @@
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
 use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL, IfLeased};
+use crate::broker::consume::priorities::Priority;
 use crate::broker::groups::{activity, subscribe};
 use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
@@ -13,6 +14,7 @@ use crate::pg::table::Tables;
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
+use crate::tables::rate_window::Window;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
 use queen_core::options::Interface;
 use std::collections::HashMap;
@@ -32,9 +34,22 @@ fn skip_damaged(queue: &Queue, partition: &Partition, e: Error) -> Result<()> {
     Ok(())
 }
 
+/// Partitions that [`Search::follow_hints`] must not read, and their hints that it has come across.
+#[derive(Default)]
+pub(super) struct PassedOver {
+    pub pids: [Option<i64>; 2],
+    pub hints: Vec<Hint>,
+}
+
+impl PassedOver {
+    fn has(&self, pid: i64) -> bool {
+        self.pids.contains(&Some(pid))
+    }
+}
+
 pub struct Search<'a> {
     pub(super) tables: &'a Tables,
-    request: ClaimRequest,
+    pub(super) request: ClaimRequest,
     pub(super) group: &'a str,
     /// The start position of the consumer group, if this pop creates the group.
     start: Start,
@@ -122,7 +137,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Calls `pop` with a batch size that keeps the group within the queue's `concurrency` limit.
+    /// Calls `pop` with a batch size that keeps the group within the queue's `concurrency` and `rateLimit`.
     fn within_limit(
         &mut self,
         queue: &Queue,
@@ -131,20 +146,29 @@ impl Search<'_> {
     ) -> Result<()> {
         let limit = queue.options.concurrency_limits().group;
         // A conflating group has no parallel partitions, and `auto_ack` leases nothing.
-        if limit == 0 || group.conflation || self.request.auto_ack {
+        let counts_leases = limit > 0 && !group.conflation && !self.request.auto_ack;
+        let (tables, rate) = (self.tables, queue.options.rate());
+        if !counts_leases && rate.is_none() {
             return pop(self);
         }
         let _turn = Guard::exclusive(Creation::Concurrency(group.gid), IfLocked::Wait);
-        let free = self.request.room(self.tables, group.gid, None, limit).unwrap_or(0);
-        let withheld = self.request.budget.withhold_above(free);
+        let (window, wanted) = (rate.map(|rate| Window::read(tables, group.gid, rate)), self.request.budget.messages);
+        let mut free = window.as_ref().map_or(wanted, |window| window.room(tables, wanted).unwrap_or(0));
+        if counts_leases && free > 0 {
+            free = free.min(self.request.room(tables, group.gid, None, limit).unwrap_or(0));
+        }
+        let (withheld, found_before) = (self.request.budget.withhold_above(free), self.found.len());
         let popped = if self.is_complete() { Ok(()) } else { pop(self) };
         self.request.budget.messages += withheld;
+        if let Some(window) = window.filter(|_| self.found.len() > found_before) {
+            window.add(tables, self.found[found_before..].iter().map(Batch::messages).sum());
+        }
         popped
     }
 
     /// Claims messages of one partition, and adds them to the result. Returns whether there were any, and when to come
     /// back.
-    fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
+    pub(super) fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
         let Claim { batches, revisit } = claim(consumer, &mut self.request, found_by)?;
         let has_found = !batches.is_empty();
         // A hint and a sweep can both lead to a partition, which still counts once.
@@ -221,17 +245,17 @@ impl Search<'_> {
         let Some(group) = self.registered(queue) else { return Ok(()) };
         self.check_conflation(&group)?;
         activity::note_use(self.tables, queue, group.gid);
-        self.of_group(queue, &group)
+        self.of_group(queue, &group, Priority::ALL)
     }
 
-    pub(super) fn of_group(&mut self, queue: &Queue, group: &Subscription) -> Result<()> {
+    pub(super) fn of_group(&mut self, queue: &Queue, group: &Subscription, priorities: &[Priority]) -> Result<()> {
         if group.paused {
             return Ok(());
         }
-        self.within_limit(queue, group, |pop| pop.follow_hints(queue, group))
+        self.within_limit(queue, group, |pop| pop.by_priority(queue, group, priorities))
     }
 
-    fn follow_hints(&mut self, queue: &Queue, group: &Subscription) -> Result<()> {
+    pub(super) fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
         let mut handled: HashMap<i64, bool> = HashMap::new();
@@ -240,8 +264,11 @@ impl Search<'_> {
             let hint = &due.hint;
             match (hint.sweep_after(), handled.get(&hint.pid)) {
                 (Some(_), _) if delivery_hints::awaits_change(tables, queue, hint) => {}
-                (Some(after), _) if due.in_progress.is_some() => self.sweep_beside_other(queue, group, after)?,
-                (Some(after), _) => self.sweep(queue, group, hint, after)?,
+                (Some(after), _) if due.in_progress.is_some() => {
+                    self.sweep_beside_other(queue, group, after, passed)?
+                }
+                (Some(after), _) => self.sweep(queue, group, hint, after, passed)?,
+                (None, _) if passed.has(hint.pid) => passed.hints.extend(due.in_progress.is_none().then_some(*hint)),
                 (None, Some(true)) if due.in_progress.is_none() => _ = delivery_hints::remove_followed(tables, hint),
                 (None, Some(_)) => {}
                 (None, None) => {
@@ -254,6 +281,7 @@ impl Search<'_> {
         if self.request.auto_ack && queue.options.concurrency_limits().partition > 0 && !self.is_complete() {
             for (hint, _) in delivery_hint::between(tables, group.gid, (PARKED, PARKED), None, usize::MAX) {
                 if !self.is_complete()
+                    && !passed.has(hint.pid)
                     && let Some(partition) = &partition::by_pid(tables, hint.pid)
                 {
                     self.try_claim(&Consumer { tables, queue, partition, group }, FoundBy::Name)?;
@@ -266,7 +294,7 @@ impl Search<'_> {
     /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
     /// due hints are needless now, or `None` if the pop may try it again. `skipped` counts the partitions that the pop
     /// has passed because they were in use.
-    fn follow_hint(
+    pub(super) fn follow_hint(
         &mut self,
         queue: &Queue,
         group: &Subscription,
@@ -312,7 +340,14 @@ impl Search<'_> {
 
     /// Claims messages from the queue's partitions one by one, beginning with the first partition id above `after`.
     /// Once the pop has enough messages, leaves the remaining partitions to the next pop.
-    fn sweep(&mut self, queue: &Queue, group: &Subscription, hint: &Hint, mut after: i64) -> Result<()> {
+    fn sweep(
+        &mut self,
+        queue: &Queue,
+        group: &Subscription,
+        hint: &Hint,
+        mut after: i64,
+        passed: &PassedOver,
+    ) -> Result<()> {
         let tables = self.tables;
         if !delivery_hints::remove_followed(tables, hint) {
             return Ok(());
@@ -328,7 +363,8 @@ impl Search<'_> {
                 after = partition.pid;
                 // The push that creates a partition may have run before the group existed.
                 let consumer = Consumer { tables, queue, partition, group };
-                match if *is_uncommitted { Revisit::Soon } else { self.try_claim(&consumer, FoundBy::Sweep)?.1 } {
+                let is_for_later = *is_uncommitted || passed.has(partition.pid);
+                match if is_for_later { Revisit::Soon } else { self.try_claim(&consumer, FoundBy::Sweep)?.1 } {
                     Revisit::Soon | Revisit::WhenFree => {
                         delivery_hints::add(tables, group, partition.pid, clock::now())
                     }
@@ -345,8 +381,14 @@ impl Search<'_> {
     /// Claims messages from the queue's partitions one by one while a concurrent pop is still finding out which of them
     /// have messages ([`Search::sweep`]). Does not record which partitions still have messages, because a concurrent
     /// pop is already doing so.
-    fn sweep_beside_other(&mut self, queue: &Queue, group: &Subscription, after: i64) -> Result<()> {
-        for partition in partition::all_after(self.tables, queue.qid, after) {
+    fn sweep_beside_other(
+        &mut self,
+        queue: &Queue,
+        group: &Subscription,
+        after: i64,
+        passed: &PassedOver,
+    ) -> Result<()> {
+        for partition in partition::all_after(self.tables, queue.qid, after).filter(|one| !passed.has(one.pid)) {
             if self.is_complete() {
                 break;
             }

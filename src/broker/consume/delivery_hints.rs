@@ -302,6 +302,16 @@ pub fn end_turn(tables: &Tables, gid: i64, hint: &Hint) {
     }
 }
 
+/// Replaces due hints of one partition by a single one at the end of the line, unless that is one young hint already.
+pub fn put_last(tables: &Tables, gid: i64, hints: &[Hint]) {
+    let Some(first) = hints.first().filter(|first| hints.len() > 1 || clock::now() - first.due_at > TURN) else {
+        return;
+    };
+    if hints.iter().filter(|hint| delivery_hint::delete(tables, hint)).count() > 0 {
+        delivery_hint::insert(tables, gid, clock::now(), first.pid);
+    }
+}
+
 /// Replaces a followed hint and the partition's next due ones by a single hint, after a pop has redelivered `messages`,
 /// each of which may have had its own. Returns `false` if there are no others.
 pub fn merge_due(tables: &Tables, gid: i64, due: &DueHint, messages: usize) -> bool {
@@ -317,11 +327,10 @@ pub fn merge_due(tables: &Tables, gid: i64, due: &DueHint, messages: usize) -> b
     true
 }
 
-/// Returns whether the group has reached `partitionConcurrency` in the partition. Takes no lock.
+/// Returns whether one of [`Consumer::limits`] is reached. Takes no lock.
 pub fn partition_limit(consumer: &Consumer<'_>) -> Option<Full> {
-    let (limit, (gid, pid)) = (consumer.queue.options.concurrency_limits().partition, consumer.ids());
-    let leases = Leases { gid, pid: Some(pid), purpose: Purpose::Wait };
-    (limit > 0).then(|| leases.room(consumer.tables, limit, 1).err()).flatten()
+    let leases = |pid| Leases { gid: consumer.group.gid, pid, purpose: Purpose::Wait };
+    consumer.limits().find_map(|(pid, limit)| leases(pid).room(consumer.tables, limit, 1).err())
 }
 
 /// Hides a partition that is at its limit until a lease ends. Returns `false` if the followed hint has to stay.
@@ -336,15 +345,17 @@ pub fn park(consumer: &Consumer<'_>, hint: &Hint) -> bool {
     delivery_hint::delete(tables, hint)
 }
 
-/// Leads pops back to a parked partition, after the caller has deleted one of its leases.
+/// Leads pops back to the parked partitions that have room, after the caller has deleted a lease.
 pub fn unpark(consumer: &Consumer<'_>) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let parked = delivery_hint::between(tables, gid, (PARKED, PARKED), Some(pid), usize::MAX);
+    let only = (consumer.queue.options.concurrency_limits().shared == 0).then_some(pid);
+    let mut parked = delivery_hint::between(tables, gid, (PARKED, PARKED), only, usize::MAX);
     for (hint, _) in parked.iter().filter(|(_, is_changing)| !is_changing) {
         delivery_hint::delete(tables, hint);
     }
-    if !parked.is_empty() {
-        delivery_hint::insert(tables, gid, clock::now(), pid);
+    parked.dedup_by_key(|(hint, _)| hint.pid);
+    for (hint, _) in parked {
+        delivery_hint::insert(tables, gid, clock::now(), hint.pid);
     }
 }
 

@@ -3,14 +3,15 @@
 //! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
 use crate::broker::consume::choose_partitions::Search;
+use crate::broker::consume::priorities::Priority;
 use crate::broker::groups::activity;
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
-use crate::tables::delivery_hint;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
+use crate::tables::{delivery_hint, reserved_partitions};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -23,7 +24,11 @@ const MAX_CACHED: usize = 20_000;
 
 /// The queues whose options `namespace` and `task` match a pop's filter, each with the pop's consumer group, sorted by
 /// group id.
-type Members = Rc<Vec<(Queue, Subscription)>>;
+struct Members {
+    all: Vec<(Queue, Subscription)>,
+    /// Those that have a partition for urgent or low messages.
+    with_priorities: Vec<(Queue, Subscription)>,
+}
 
 /// Key of a cached list of queues: the tenant, the wanted queue options `namespace` and `task`, and the consumer
 /// group's name.
@@ -36,7 +41,7 @@ struct Cache {
     generation: u64,
     /// The id of the queue that was the newest in the database when this cache was filled.
     newest_qid: i64,
-    entries: HashMap<Key, Members>,
+    entries: HashMap<Key, Rc<Members>>,
 }
 
 thread_local! {
@@ -46,7 +51,7 @@ thread_local! {
     static TURN: Cell<usize> = Cell::new(std::process::id() as usize);
 }
 
-fn cached(tables: &Tables, key: &Key) -> Option<Members> {
+fn cached(tables: &Tables, key: &Key) -> Option<Rc<Members>> {
     let generation = list_generation();
     // The cached list of queues is outdated as soon as any session creates a queue. Query the table of queues for new
     // ones, because a commit can wake this pop before the commit's cache invalidation arrives.
@@ -58,13 +63,13 @@ fn cached(tables: &Tables, key: &Key) -> Option<Members> {
 }
 
 /// Stores a cache entry, unless the cache was invalidated while the entry's queues were being read.
-fn store(generation: u64, newest_qid: i64, key: Key, members: &Members) {
+fn store(generation: u64, newest_qid: i64, key: Key, members: &Rc<Members>) {
     if list_generation() != generation {
         return;
     }
     CACHE.with_borrow_mut(|cache| {
-        let size: usize = cache.entries.values().map(|members| members.len() + 1).sum();
-        if cache.generation != generation || cache.newest_qid != newest_qid || size + members.len() > MAX_CACHED {
+        let size: usize = cache.entries.values().map(|members| members.all.len() + 1).sum();
+        if cache.generation != generation || cache.newest_qid != newest_qid || size + members.all.len() > MAX_CACHED {
             *cache = Cache { generation, newest_qid, entries: HashMap::new() };
         }
         cache.entries.insert(key, members.clone());
@@ -84,22 +89,25 @@ impl Search<'_> {
             Some(members) => members,
             None => self.members(key)?,
         };
-        for (_, group) in members.iter() {
+        for (_, group) in &members.all {
             self.check_conflation(group)?;
         }
-        activity::note_all(self.tables, &members);
+        activity::note_all(self.tables, &members.all);
         let turn = TURN.get();
         TURN.set(turn.wrapping_add(1));
-        let first = turn.checked_rem(members.len()).unwrap_or_default();
-        for part in [&members[first..], &members[..first]] {
-            self.first_with_hints(part)?;
+        for &priority in Priority::ALL {
+            let members = if priority == Priority::Normal { &members.all } else { &members.with_priorities };
+            let first = turn.checked_rem(members.len()).unwrap_or_default();
+            for part in [&members[first..], &members[..first]] {
+                self.first_with_hints(part, priority)?;
+            }
         }
         Ok(())
     }
 
     /// Claims messages from the queues in `members` in order, until the pop has enough messages. Skips queues in which
     /// the consumer group is known to have nothing to read.
-    fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)]) -> Result<()> {
+    fn first_with_hints(&mut self, mut members: &[(Queue, Subscription)], priority: Priority) -> Result<()> {
         while let Some((_, next)) = members.first()
             && !self.is_complete()
         {
@@ -112,7 +120,7 @@ impl Search<'_> {
                 // Read the consumer group's row again, because the group may have been paused since the row was cached.
                 if let Some(group) = subscription::by_gid(self.tables, group.gid) {
                     let batches = self.found.len();
-                    self.of_group(queue, &group)?;
+                    self.of_group(queue, &group, &[priority])?;
                     if self.found.len() > batches {
                         activity::note_use(self.tables, queue, group.gid);
                     }
@@ -124,7 +132,7 @@ impl Search<'_> {
 
     /// Returns the queues whose options `namespace` and `task` match `key`, each with the subscription of the pop's
     /// consumer group. Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
-    fn members(&self, key: Key) -> Result<Members> {
+    fn members(&self, key: Key) -> Result<Rc<Members>> {
         let (tenant, namespace, task, _) = &key;
         let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
         let generation = list_generation();
@@ -141,10 +149,12 @@ impl Search<'_> {
             members.extend(group.map(|group| (queue, group)));
         }
         members.sort_unstable_by_key(|(_, group)| group.gid);
-        let members = Rc::new(members);
+        let has_priorities = |(queue, _): &&(Queue, _)| reserved_partitions::of_queue(self.tables, queue.qid).is_some();
+        let with_priorities = members.iter().filter(has_priorities).cloned().collect();
+        let members = Rc::new(Members { all: members, with_priorities });
         // Do not cache queues or subscriptions that this transaction has created, because the transaction may still
         // roll back.
-        if members.len() == all && transaction::nothing_written() {
+        if members.all.len() == all && transaction::nothing_written() {
             store(generation, newest_qid, key, &members);
         }
         Ok(members)

@@ -88,12 +88,13 @@ impl Next {
         if !search.has_group() {
             return Ok(Popped::NoGroup);
         }
-        let delivered: i64 = search.found.iter().map(|batch| batch.last - batch.first + 1).sum();
+        let delivered: i64 = search.found.iter().map(Batch::messages).sum();
         let (Some(first), Some(queue)) = (search.found.first(), search.queue) else { return Ok(Popped::Nothing) };
         // A short batch does not prove that the queue is empty: messages of an expired lease are delivered one by one,
-        // and a concurrency limit also shortens batches.
+        // and a concurrency or rate limit also shortens batches.
         let limits = queue.options.concurrency_limits();
-        let may_be_cut_short = first.attempt > 1 || limits.group > 0 || limits.partition > 0;
+        let may_be_cut_short =
+            first.attempt > 1 || limits.group > 0 || limits.partition > 0 || queue.options.rate_limit > 0;
         if delivered >= i64::from(self.batch) || may_be_cut_short {
             // The queue may have more messages, and pushes wake nobody else while one consumer gathers.
             waiters::wake_consumer(first.partition.qid, &self.group);

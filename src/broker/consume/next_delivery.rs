@@ -10,8 +10,10 @@ use crate::pg::table::Tables;
 use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
+use crate::tables::rate_window::Window;
 use crate::tables::subscription::Subscription;
 use crate::tables::{delivery_hint, segment, subscription};
+use queen_core::priority;
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
@@ -63,10 +65,22 @@ pub fn of_partition(tables: &Tables, queue: &Queue, partition: &Partition, group
         return Ok(None);
     }
     let consumer = Consumer { tables, queue, partition, group: &group };
-    match group_limit(tables, queue, &group).or_else(|| partition_limit(&consumer)) {
-        Some(full) => Ok(Some(full.until.unwrap_or(now + RECHECK))),
-        None => Ok(look(&consumer, now, Redeliveries::All)?.0),
-    }
+    let next = match group_limit(tables, queue, &group).or_else(|| partition_limit(&consumer)) {
+        Some(full) => Some(full.until.unwrap_or(now + RECHECK)),
+        None => look(&consumer, now, Redeliveries::All)?.0,
+    };
+    Ok(next.map(|next| rate_limited_until(tables, queue, &group).map_or(next, |end| end.max(next))))
+}
+
+/// Returns whether the partition has a readable message for the group now. Takes no lock, and ignores limits.
+pub(super) fn is_due(consumer: &Consumer<'_>) -> bool {
+    let now = clock::now();
+    look(consumer, now, Redeliveries::Due).is_ok_and(|(next, _)| next.is_some_and(|time| time <= now))
+}
+
+/// Returns when `rateLimit` allows the group's next delivery, or `None` if it allows one now.
+fn rate_limited_until(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<i64> {
+    Some(Window::read(tables, group.gid, queue.options.rate()?).room(tables, 1).err()?.until)
 }
 
 /// Returns whether the group has reached the queue's `concurrency`.
@@ -94,12 +108,15 @@ pub(super) fn time_of(consumer: &Consumer<'_>, outlook: &Outlook, now: i64) -> R
 }
 
 /// Returns the time at which a consumer can get a message, taking into account that other consumers may hold all
-/// messages that seem available. Returns the caller's estimate `next` unchanged if it is `None` or in the future. A
+/// messages that seem available. Only the rate limit changes the caller's estimate `next` if that is in the future. A
 /// delivery hint (a row that points pops to a partition) does not prove that messages are available, because it stays
 /// during a lease.
 fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
-    let now = clock::now();
-    if next.is_none_or(|next| next > now) {
+    let (now, estimate) = (clock::now(), next?);
+    if let Some(end) = rate_limited_until(tables, queue, group) {
+        return Some(end.max(estimate)).filter(|&time| time <= upto);
+    }
+    if estimate > now {
         return next;
     }
     if let Some(full) = group_limit(tables, queue, group) {
@@ -118,6 +135,7 @@ fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextD
             (_, None) => None,
             (_, Some(Some(partition)))
                 if due.in_progress.is_none()
+                    || priority::is_reserved(&partition.name)
                     || (Consumer { tables, queue, partition: &partition, group }).may_share() =>
             {
                 checked.insert(hint.pid);

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::subscription::{self, Subscription};
-use crate::tables::{dlq_event, first_wait, group_activity, queue};
+use crate::tables::{dlq_event, first_wait, group_activity, queue, rate_window};
 
 /// The part of a consumer group that is kept when the group is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +53,7 @@ pub(super) fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Rem
         // Wake the dropped group's waiting consumers, so that they pop again and thereby recreate the group.
         transaction::wake_consumers(group.qid);
         if remains == Remains::Nothing {
+            rate_window::remove(tables, group.gid);
             subscription::remove(tables, group);
         } else {
             delivery_hints::sweep(tables, group);

@@ -22,6 +22,7 @@ use crate::tables::{parallel_cursor, segment};
 pub use across::{holder_of, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
+use queen_core::options::ConcurrencyLimits;
 use queen_core::parallel::{Received, Writer};
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
@@ -105,6 +106,14 @@ impl<'a> Consumer<'a> {
     /// Returns whether the options let several consumers share the partition. A conflating group never does.
     pub fn may_share(&self) -> bool {
         self.queue.options.parallel.includes(&self.partition.name) && !self.group.conflation
+    }
+
+    /// Returns the limits on leases that can stop this partition while others go on. Each comes with the partition in
+    /// which it counts, or `None` for all.
+    pub fn limits(&self) -> impl Iterator<Item = (Option<i64>, i32)> {
+        let ConcurrencyLimits { shared, partition, .. } = self.queue.options.concurrency_limits();
+        let own = (partition > 0 && partition != shared).then_some((Some(self.partition.pid), partition));
+        own.into_iter().chain((shared > 0 && self.may_share()).then_some((None, shared)))
     }
 
     /// Returns the offset after which the group begins if it has never read the partition.

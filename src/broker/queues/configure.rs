@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::queue::{self, Queue};
-use crate::tables::{compatible_release, dlq_event, subscription};
+use crate::tables::{compatible_release, dlq_event, rate_window, subscription};
 use queen_core::job_queue::Setup;
 use queen_core::options::{Interface, Mode, QueueOptions};
 
@@ -83,6 +83,9 @@ pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, set
     if options.group_idle_seconds != queue.options.group_idle_seconds {
         activity::forget_queue(tables, queue.qid);
     }
+    if options.rate_limit == 0 && queue.options.rate_limit > 0 {
+        rate_window::remove_of_queue(tables, queue.qid);
+    }
     audit(&queue.name, &queue.options, options);
     announce(tables, queue, options);
 }
@@ -98,12 +101,15 @@ fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
     // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
-    let (old_limit, new_limit) = (old.concurrency_limits().partition, new.concurrency_limits().partition);
+    let (old_limit, new_limit) = (old.concurrency_limits(), new.concurrency_limits());
     // Pops have hidden the partitions that were at the old limit.
-    if is_faster || (old_limit > 0 && new_limit != old_limit) {
+    if is_faster
+        || (old_limit.partition > 0
+            && (new_limit.partition, new_limit.shared) != (old_limit.partition, old_limit.shared))
+    {
         subscription::of_queue(tables, queue.qid).iter().for_each(|group| delivery_hints::sweep(tables, group));
     }
-    let has_new_limits = new.concurrency_limits() != old.concurrency_limits();
+    let has_new_limits = new_limit != old_limit || new.rate() != old.rate();
     if is_faster
         || has_new_limits
         || new.parallel != old.parallel

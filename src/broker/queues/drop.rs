@@ -8,7 +8,7 @@ use crate::pg::invalidation::queues_changed;
 use crate::pg::table::Tables;
 use crate::pg::{spi, transaction};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{dead_letter, dlq_event, first_wait, partition, subscription, timer};
+use crate::tables::{dead_letter, dlq_event, first_wait, partition, rate_window, subscription, timer};
 use queen_core::options::QueueOptions;
 
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
@@ -38,6 +38,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
     let mut records = dead_letter::purge(queue.tenant, &queue.name, None);
     subscription::lock_all_groups(queue.qid);
     activity::forget_queue(tables, queue.qid);
+    rate_window::remove_of_queue(tables, queue.qid);
     queues_changed();
     delivery_hints::remove_of_queue(queue.qid);
     position::remove_all(tables, &subscription::of_queue(tables, queue.qid));

@@ -18,7 +18,7 @@ use crate::pg::{clock, spi};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
-use crate::tables::{compatible_release, dlq_tally, failed_attempt, group_activity, queue, worker_report};
+use crate::tables::{compatible_release, dlq_tally, failed_attempt, group_activity, queue, rate_window, worker_report};
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -142,6 +142,7 @@ pub struct Tidied {
 /// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
 fn tidy() -> Tidied {
     let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows() + group_activity::remove_orphans();
+    rate_window::remove_unused(&Tables::default());
     merge_counters();
     dlq_tally::merge();
     failed_attempt::remove_outdated();

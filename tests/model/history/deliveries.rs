@@ -53,6 +53,11 @@ impl History {
                 self.check_concurrency(&after, place);
             }
         }
+        self.check_priorities(&before, pop, &delivered);
+        for queue in &pop.queues {
+            let messages = rows.iter().filter(|row| row["queue"] == *queue).count();
+            self.count_deliveries(&before, queue, pop.group, messages as i64);
+        }
         self.check_nothing_is_left(&before, pop, &delivered);
     }
 

@@ -6,7 +6,7 @@ use super::work::Hold;
 use crate::connection::Json;
 use crate::reference::failures::is_undeliverable;
 use crate::reference::position::Lease;
-use crate::reference::{Message, Name, Place, State};
+use crate::reference::{LOW, Message, Name, Place, State, URGENT};
 use crate::time::{MILLISECOND, Moment, SECOND};
 use std::collections::BTreeSet;
 
@@ -23,6 +23,7 @@ impl History {
         if state.group_at(place).is_paused
             || self.held_during_call().any(is_stopped)
             || (is_visited && !position.is_parallel)
+            || self.may_be_at_rate_limit(state, place.queue, place.group, now)
             || (is_parallel && self.may_be_at_limit(state, place, now))
         {
             return Vec::new();
@@ -76,12 +77,36 @@ impl History {
             return;
         }
         let partitions = delivered.iter().filter(|(_, offsets)| !offsets.is_empty()).count();
+        let has_room = partitions == 0 || partitions != pop.max_partitions;
+        let places = delivered.iter().filter(|(_, offsets)| has_room || !offsets.is_empty());
+        self.check_emptied(before, pop, places, partitions, "hidden");
+    }
+
+    /// Checks that a pop has left no due message of a higher priority than one that it has delivered.
+    pub(super) fn check_priorities(&self, before: &State, pop: &Pop, delivered: &[(Place, Vec<i64>)]) {
+        let rank = |place: &Place| i32::from(place.partition == URGENT) - i32::from(place.partition == LOW);
+        let ranks = delivered.iter().filter(|(_, offsets)| !offsets.is_empty()).map(|(place, _)| rank(place));
+        let Some(lowest) = ranks.clone().min() else { return };
+        self.check_emptied(
+            before,
+            pop,
+            delivered.iter().filter(|(place, _)| rank(place) > lowest),
+            ranks.count(),
+            "priority",
+        );
+    }
+
+    /// `partitions` is the number from which the pop has delivered.
+    fn check_emptied<'a>(
+        &self,
+        before: &State,
+        pop: &Pop,
+        places: impl Iterator<Item = &'a (Place, Vec<i64>)>,
+        partitions: usize,
+        rule: &str,
+    ) {
         let after = self.state();
-        for (place, offsets) in delivered {
-            let is_read = after.group_at(place).reads_all || pop.partition.is_some();
-            if !is_read || (offsets.is_empty() && partitions > 0 && partitions == pop.max_partitions) {
-                continue;
-            }
+        for (place, offsets) in places.filter(|(place, _)| after.group_at(place).reads_all || pop.partition.is_some()) {
             let (position, partition) = (before.position(place), before.partition(place));
             let due = self.due_offsets(before, place, self.now);
             let mut keys = BTreeSet::new();
@@ -108,7 +133,7 @@ impl History {
             let left =
                 due.iter().find(|&&offset| !offsets.contains(&offset) && !after.position(place).is_settled(offset));
             if let Some(offset) = left {
-                violation!("hidden: the pop has left offset {offset} of {place}, which is due");
+                violation!("{rule}: the pop has left offset {offset} of {place}, which is due");
             }
         }
     }

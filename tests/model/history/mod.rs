@@ -14,6 +14,7 @@ mod outages;
 mod pops;
 mod pushes;
 mod queues;
+mod rates;
 mod run_now;
 mod schedules;
 mod steps;
@@ -29,6 +30,7 @@ use crate::reference::{Name, Place, State};
 use crate::themes::{self, Theme};
 use crate::time::Moment;
 use queen_tests::Cluster;
+pub use rates::CountedPop;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use tokio::runtime::Runtime;
@@ -79,6 +81,7 @@ pub struct History {
     highest_taken: HashMap<Place, i64>,
     /// The timers that an open transaction held while others fired. They may be late, and be overtaken.
     passed_timers: HashSet<(Name, String)>,
+    rates: rates::Rates,
     /// Counts up, for payloads and ids.
     last_number: i64,
     runtime: Rc<Runtime>,
@@ -113,6 +116,7 @@ impl History {
             tickets: Vec::new(),
             highest_taken: HashMap::new(),
             passed_timers: HashSet::new(),
+            rates: rates::Rates::default(),
             last_number: 0,
             runtime,
         }

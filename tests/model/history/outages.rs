@@ -74,6 +74,7 @@ impl History {
         self.database = cluster.empty_database();
         cluster.pg_restore(&dump, &self.database, &[]);
         self.sessions.iter_mut().for_each(|session| session.forget_transaction());
+        self.theme.queues.iter().for_each(|queue| self.forget_deliveries(queue));
         self.reconnect(cluster);
         self.check_views();
     }

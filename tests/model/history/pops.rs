@@ -228,6 +228,10 @@ impl History {
         self.end_all_transactions();
         self.current = 0;
         self.release_all();
+        for queue in self.theme.queues {
+            self.configure_with(queue, serde_json::Map::from_iter([("rateLimit".to_owned(), 0.into())]));
+            self.autocommit();
+        }
         self.sleep_for(1150);
         self.fire_timers();
         self.autocommit();

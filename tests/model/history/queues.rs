@@ -51,7 +51,7 @@ impl History {
         self.configure_with(queue, Map::from_iter([("parallel".to_owned(), value.into())]));
     }
 
-    fn configure_with(&mut self, queue: Name, given: Map<String, Value>) {
+    pub(super) fn configure_with(&mut self, queue: Name, given: Map<String, Value>) {
         let state = self.state();
         let old = state.options(queue);
         let rank = |value: &Value| PARALLEL.iter().position(|word| value == word);
@@ -70,6 +70,9 @@ impl History {
             options::OPTIONS.iter().filter(|(name, _)| !given.contains_key(*name) && *name != "retentionEnabled")
         {
             ensure_same!(options.0[name], old.0[name], "the option {name}, which the call does not name");
+        }
+        if options.limit("rateLimit").is_none() || options.0["ratePeriodSeconds"] != old.0["ratePeriodSeconds"] {
+            self.forget_deliveries(queue);
         }
         if options.text("parallel") != old.text("parallel") {
             self.hold(Hold::Queue(queue));

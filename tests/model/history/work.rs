@@ -1,7 +1,7 @@
 //! The uncommitted work of a transaction. A session sees the committed state with its own changes applied to it.
 
-use super::History;
 use super::arrivals::Arrival;
+use super::{CountedPop, History};
 use crate::reference::duplicates::Push;
 use crate::reference::position::{Position, Progress};
 use crate::reference::{Name, Place, State};
@@ -25,6 +25,8 @@ pub enum Hold {
     Message(Place, i64),
     /// It has leased this message of a parallel partition, which counts towards the limits.
     Leased(Place, i64),
+    /// It has made this pop under a rate limit.
+    Counted(CountedPop),
     /// It has settled a message of this lease. For it, the lease of the others in that batch lasts until it ends.
     Batch(Place, Rc<str>),
     /// It has stored messages in a queue.

@@ -19,6 +19,8 @@ use std::rc::Rc;
 pub type Name = &'static str;
 
 pub const QUEUE_MODE: Name = "__QUEUE_MODE__";
+pub const URGENT: Name = "__URGENT__";
+pub const LOW: Name = "__LOW__";
 
 #[derive(Clone, Default)]
 pub struct State {
@@ -30,6 +32,8 @@ pub struct State {
     pub dead_letters: BTreeMap<DeadLetterKey, DeadLetter>,
     /// The ids of the messages that `deadLetterTo` has copied.
     pub copied: BTreeSet<String>,
+    /// The pops that count towards a rate limit.
+    pub counted_pops: Vec<crate::history::CountedPop>,
     /// Whether the database behaves like release 0.0.1.
     pub is_compatible: bool,
 }

@@ -1,5 +1,6 @@
 //! The options of a queue, as `configure` has returned them.
 
+use super::{LOW, URGENT};
 use crate::connection::Json;
 use crate::time::SECOND;
 use serde_json::Value;
@@ -42,7 +43,8 @@ impl Options {
     }
 
     pub fn is_parallel(&self, partition: &str) -> bool {
-        self.text("parallel") == "all" || (self.text("parallel") == "default" && partition == "Default")
+        self.text("parallel") == "all"
+            || (self.text("parallel") == "default" && ["Default", URGENT, LOW].contains(&partition))
     }
 
     pub fn keeps_dead_letters(&self) -> bool {

@@ -96,6 +96,8 @@ fn change(to: &mut QueueOptions, defaults: &QueueOptions, name: &str, value: &Va
         "parallel" => parallel: parallel;
         "concurrency" => concurrency: within(NOT_NEGATIVE);
         "partitionConcurrency" => partition_concurrency: within(NOT_NEGATIVE);
+        "rateLimit" => rate_limit: within(NOT_NEGATIVE);
+        "ratePeriodSeconds" => rate_period_seconds: within(1..=i32::MAX);
     }
     Ok(())
 }

@@ -13,13 +13,15 @@ use crate::classify::Rule;
 use crate::error::{ErrorKind, into_error};
 use crate::names::{namespace_task, nearest};
 use crate::payload::DEFAULT_PARTITION;
+use crate::priority;
+use crate::rate_limit::RateLimit;
 pub use audited::GOVERNANCE_OPTIONS;
 pub use retry_options::{Backoff, Jitter, policy_json as retry_policy_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// JSON names of all queue options, in the order in which the documentation lists them.
-pub const OPTION_NAMES: [&str; 42] = [
+pub const OPTION_NAMES: [&str; 44] = [
     "namespace",
     "task",
     "priority",
@@ -62,6 +64,8 @@ pub const OPTION_NAMES: [&str; 42] = [
     "parallel",
     "concurrency",
     "partitionConcurrency",
+    "rateLimit",
+    "ratePeriodSeconds",
 ];
 
 /// Maximum duration of a lease: 7 days.
@@ -268,13 +272,19 @@ pub struct QueueOptions {
     pub concurrency: i32,
     /// The same for the messages of each parallel partition.
     pub partition_concurrency: i32,
+    /// Maximum number of deliveries to a group in any `rate_period_seconds`. 0 means no limit.
+    pub rate_limit: i32,
+    /// The period of `rate_limit` in seconds; at least 1.
+    pub rate_period_seconds: i32,
 }
 
 /// How many messages of parallel partitions the consumers of a group process at the same time. 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConcurrencyLimits {
-    /// Maximum number of messages in all parallel partitions together.
+    /// Maximum number of messages in all partitions together, if all are parallel.
     pub group: i32,
+    /// The same if others are ordered, which this limit must not hold up.
+    pub shared: i32,
     /// Maximum number of messages in each parallel partition.
     pub partition: i32,
 }
@@ -287,7 +297,7 @@ pub enum Parallel {
     /// All partitions are ordered.
     #[default]
     None,
-    /// Only the partition for messages that are pushed without a partition is parallel.
+    /// Only the partition for messages that are pushed without one is parallel, and the two for priorities.
     Default,
     /// All partitions are parallel.
     All,
@@ -308,7 +318,7 @@ impl Parallel {
     pub fn includes(self, partition: &str) -> bool {
         match self {
             Self::None => false,
-            Self::Default => partition == DEFAULT_PARTITION,
+            Self::Default => partition == DEFAULT_PARTITION || priority::is_reserved(partition),
             Self::All => true,
         }
     }
@@ -387,6 +397,8 @@ impl QueueOptions {
             parallel: Parallel::None,
             concurrency: 0,
             partition_concurrency: 0,
+            rate_limit: 0,
+            rate_period_seconds: 1,
         }
     }
 
@@ -453,6 +465,7 @@ impl QueueOptions {
             "partitionConcurrency" if self.parallel != Parallel::All => {
                 Some("it limits named partitions only if the option parallel is all")
             }
+            "ratePeriodSeconds" if self.rate_limit == 0 => Some("rateLimit is 0, so there is no limit"),
             _ => None,
         };
         let set =
@@ -484,15 +497,19 @@ impl QueueOptions {
     pub fn concurrency_limits(&self) -> ConcurrencyLimits {
         let (group, partition) = (self.concurrency, self.partition_concurrency);
         match self.parallel {
-            Parallel::None => ConcurrencyLimits { group: 0, partition: 0 },
-            // Both options limit the same messages, because the queue has only one parallel partition. So the lower limit
-            // of this partition is enough, and pops from the ordered partitions need not check a limit.
+            Parallel::None => ConcurrencyLimits { group: 0, shared: 0, partition: 0 },
             Parallel::Default => {
                 let lower = [group, partition].into_iter().filter(|&limit| limit > 0).min();
-                ConcurrencyLimits { group: 0, partition: lower.unwrap_or(0) }
+                ConcurrencyLimits { group: 0, shared: group, partition: lower.unwrap_or(0) }
             }
-            Parallel::All => ConcurrencyLimits { group, partition },
+            Parallel::All => ConcurrencyLimits { group, shared: 0, partition },
         }
+    }
+
+    /// Returns the limit that the options `rate_limit` and `rate_period_seconds` set, if any.
+    pub fn rate(&self) -> Option<RateLimit> {
+        let period = i64::from(self.rate_period_seconds) * 1_000_000;
+        (self.rate_limit > 0).then(|| RateLimit { messages: i64::from(self.rate_limit), period })
     }
 
     /// Returns whether messages become dead letters after their final failure, because `dead_letter_queue` or

@@ -256,7 +256,8 @@ fn concurrency_is_limited_only_in_parallel_partitions() {
         let json = format!(
             r#"{{"parallel":"{parallel}","concurrency":{concurrency},"partitionConcurrency":{partition_concurrency}}}"#
         );
-        let ConcurrencyLimits { group, partition } = merged(&json).concurrency_limits();
+        let ConcurrencyLimits { group, shared, partition } = merged(&json).concurrency_limits();
+        assert_eq!(shared, if parallel == "default" { concurrency } else { 0 }, "{json}");
         assert_eq!((group, partition), wanted, "{json}");
     }
 }

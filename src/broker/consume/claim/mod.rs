@@ -10,6 +10,8 @@ use crate::broker::consume::read::{Budget, Messages};
 use crate::broker::consume::segment_cache::ClaimedSegment;
 use crate::broker::position::{Consumer, Locked};
 use crate::error::Result;
+use crate::pg::advisory_lock::{Creation, Guard};
+use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::cursor::Cursor;
@@ -26,6 +28,8 @@ pub struct ClaimRequest {
     lease_seconds: Option<i32>,
     /// Whether the pop acknowledges the messages at once, without a lease.
     pub auto_ack: bool,
+    /// How many more messages it may claim in parallel partitions, whatever their limits allow by then.
+    pub parallel_room: i64,
     /// The id of the pop's lease, or `None` until the pop has claimed messages.
     lease_id: Option<u128>,
 }
@@ -35,7 +39,7 @@ impl ClaimRequest {
     pub fn new(batch: i32, lease_seconds: Option<i32>, auto_ack: bool, max_bytes: Option<usize>) -> ClaimRequest {
         let mut budget = Budget::new(batch, max_bytes);
         budget.keys = (batch > 1 && !auto_ack).then(Default::default);
-        ClaimRequest { budget, lease_seconds, auto_ack, lease_id: None }
+        ClaimRequest { budget, lease_seconds, auto_ack, parallel_room: i64::MAX, lease_id: None }
     }
 
     /// Returns how many messages the pop may lease within the limit of the partition `pid`, or of the whole group. The
@@ -78,6 +82,10 @@ pub struct Batch {
 }
 
 impl Batch {
+    pub fn messages(&self) -> i64 {
+        self.last - self.first + 1
+    }
+
     fn new(consumer: &Consumer<'_>, found: Messages, lease: Option<u128>, attempt: i32, failures: i32) -> Batch {
         let Messages { segments, first, last, .. } = found;
         let (queue, group) = (consumer.queue.name.clone(), consumer.group.name.clone());
@@ -128,6 +136,8 @@ pub fn claim(consumer: &Consumer<'_>, request: &mut ClaimRequest, found_by: Foun
         FoundBy::Hint(due, IfLeased::Skip) => cursor.keeps_hint(due.hint.due_at, clock::now()).is_some(),
         _ => false,
     };
+    let shares_limit = !request.auto_ack && consumer.limits().any(|(pid, _)| pid.is_none());
+    let _turn = shares_limit.then(|| Guard::exclusive(Creation::Concurrency(consumer.group.gid), IfLocked::Wait));
     match consumer.lock_for_pop(skips) {
         Some(Locked::Ordered(mut held)) => ordered::claim(consumer, &mut held.cursor, request, found_by),
         Some(Locked::Parallel(held)) => parallel::claim(consumer, held, request),

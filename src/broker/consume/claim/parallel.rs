@@ -16,11 +16,10 @@ use queen_core::delivery_counts::DeliveryCounts;
 use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
-    let (tables, (gid, pid), now) = (consumer.tables, consumer.ids(), clock::now());
-    let room = match consumer.queue.options.concurrency_limits().partition {
-        limit if limit == 0 || request.auto_ack => Ok(i64::MAX),
-        limit => request.room(tables, gid, Some(pid), limit),
-    };
+    let (tables, gid, now) = (consumer.tables, consumer.group.gid, clock::now());
+    let room = consumer.limits().filter(|_| !request.auto_ack).try_fold(request.parallel_room, |free, (pid, limit)| {
+        request.room(tables, gid, pid, limit).map(|room| room.min(free))
+    });
     let free = room.unwrap_or(0);
     let withheld = request.budget.withhold_above(free);
     let reader = Reader::new(consumer, now);
@@ -55,6 +54,7 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
         claim.revisit = Revisit::WhenFree;
     }
     request.budget.messages += withheld;
+    request.parallel_room -= claim.batches.iter().map(Batch::messages).sum::<i64>();
     delivered.map(|()| claim)
 }
 

@@ -1,0 +1,104 @@
+//! The sliding window of the options `rateLimit` and `ratePeriodSeconds`. Times are in microseconds.
+//!
+//! A group's deliveries are numbered. With a limit of 14, the next one is allowed once the 14th before it has left the
+//! window. So only the pops just above that number matter, however high the limit is.
+
+/// No window of the length `period` has more than `messages` deliveries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RateLimit {
+    /// The number of deliveries; at least 1.
+    pub messages: i64,
+    /// The length of the window.
+    pub period: i64,
+}
+
+/// A pop that has made the deliveries `before + 1..=total`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CountedPop {
+    /// The number of the delivery before its first.
+    pub before: i64,
+    /// The number of its last delivery.
+    pub total: i64,
+    /// When it ended.
+    pub at: i64,
+}
+
+/// The limit allows no delivery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Limited {
+    /// When it allows the next one.
+    pub until: i64,
+}
+
+impl RateLimit {
+    /// Returns whether a pop at the time `at` is in the window. One that is over a period ahead is not, or a clock that
+    /// was set back would stop the group until it has caught up.
+    pub fn counts(self, at: i64, now: i64) -> bool {
+        at.abs_diff(now) < self.period.unsigned_abs()
+    }
+
+    /// Returns how many of `wanted` deliveries may follow the one with the number `total`. `pops` are those above
+    /// `total - self.messages`, in order, of which it reads at most `wanted`. Missing ones have left the window.
+    ///
+    /// # Errors
+    /// Returns [`Limited`] if none may.
+    pub fn room(
+        self,
+        total: i64,
+        wanted: i64,
+        pops: impl Iterator<Item = CountedPop>,
+        now: i64,
+    ) -> Result<i64, Limited> {
+        let (edge, wanted) = (total - self.messages, wanted.clamp(1, self.messages));
+        for pop in pops {
+            if self.counts(pop.at, now) {
+                let free = (pop.before - edge).min(wanted);
+                return if free > 0 { Ok(free) } else { Err(Limited { until: pop.at + self.period }) };
+            }
+            if pop.total - edge >= wanted {
+                break;
+            }
+        }
+        Ok(wanted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn room(limit: RateLimit, pops: &[CountedPop], wanted: i64, now: i64) -> Result<i64, Limited> {
+        let total = pops.last().map_or(0, |pop| pop.total);
+        limit.room(total, wanted, pops.iter().copied().filter(|pop| pop.total > total - limit.messages), now)
+    }
+
+    proptest! {
+        #[test]
+        fn room_is_what_the_last_period_has_left(steps in prop::collection::vec((0..60_i64, 1..8_i64, 1..12_i64), 1..80)) {
+            let (mut pops, mut now) = (Vec::<CountedPop>::new(), 0);
+            for (pause, wanted, messages) in steps {
+                now += pause;
+                let limit = RateLimit { messages, period: 100 };
+                let free_at = |time: i64| {
+                    messages - pops.iter().filter(|pop| pop.at > time - 100).map(|pop| pop.total - pop.before).sum::<i64>()
+                };
+                match room(limit, &pops, wanted, now) {
+                    Ok(free) => {
+                        prop_assert_eq!(free, free_at(now).min(wanted));
+                        let before = pops.last().map_or(0, |pop| pop.total);
+                        pops.push(CountedPop { before, total: before + free, at: now });
+                    }
+                    Err(Limited { until }) => prop_assert!(until > now && free_at(until - 1) <= 0 && free_at(until) > 0),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn clock_that_is_set_back_adds_less_than_a_period() {
+        let (limit, pops) = (RateLimit { messages: 1, period: 100 }, [CountedPop { before: 0, total: 1, at: 1000 }]);
+        assert_eq!(room(limit, &pops, 1, 901), Err(Limited { until: 1100 }));
+        assert_eq!(room(limit, &pops, 1, 900), Ok(1));
+    }
+}
