@@ -1,6 +1,7 @@
 //! Workers of the crate `queen-jobs`, and of the Python package with the same name, on a real PostgreSQL.
 
 mod connections;
+mod cron;
 mod dead_letters;
 mod first_minutes;
 mod identity;
@@ -9,8 +10,10 @@ mod limits;
 mod odd_messages;
 mod order;
 mod pgbouncer;
+mod priorities_and_rates;
 mod python;
 mod queuey;
+mod reports;
 mod restarts;
 mod sqlx;
 mod support;

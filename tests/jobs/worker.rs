@@ -240,40 +240,6 @@ async fn a_unique_job_can_be_enqueued_again_when_it_is_done() {
     assert_eq!(log.sorted(), [(1, 1), (3, 1)]);
 }
 
-/// Schedules have a resolution of a minute, so this test waits for the next full minute.
-#[tokio::test]
-async fn three_workers_enqueue_one_cron_job_each_minute() {
-    let db = Database::new().await;
-    let log = Log::default();
-    let start = || {
-        let worker =
-            Worker::new().state(log.clone()).handle(log_job).cron("each minute", "* * * * *", || Task { n: 1 });
-        // The killed worker may have popped the job, so its lease must end before this test stops waiting.
-        Running::start(worker.lease(Duration::from_secs(15)), db.pool.clone())
-    };
-    let mut workers = vec![start(), start(), start()];
-    wait_for("two timers", async || db.session.number("SELECT count(*) FROM queen.timers").await == 2).await;
-    let next = db.session.number("SELECT date_part('epoch', min(deliver_at))::bigint FROM queen.timers").await;
-    let now = async || db.session.number("SELECT floor(date_part('epoch', clock_timestamp()))::bigint").await;
-    while now().await < next {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    // Killed at the full minute.
-    drop(workers.pop());
-    let after = format!("SELECT count(*) FROM queen.timers WHERE deliver_at > to_timestamp({next})");
-    wait_for("the job", async || log.len() > 0 && db.session.number(&after).await == 2).await;
-    // If the workers enqueued the job twice, the second one would run in this time.
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    // The transaction id of a job ends with its minute. If the test is slow or begins at a full minute, there are
-    // several jobs.
-    let minutes = "SELECT count(DISTINCT right(transaction_id, 20)) FROM queen.messages('tasks')";
-    assert_eq!(log.sorted(), vec![(1, 1); db.session.number(minutes).await as usize]);
-    assert_eq!(db.session.number(&after).await, 2, "the next two jobs are scheduled");
-    for worker in workers {
-        worker.stop().await;
-    }
-}
-
 #[tokio::test]
 async fn cancelled_jobs_do_not_run() {
     let db = Database::new().await;

@@ -5,7 +5,6 @@ use crate::Error;
 use crate::enqueue::Statement;
 use crate::policy::Settlement;
 use futures_util::future::BoxFuture;
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -57,10 +56,10 @@ pub(crate) trait Backend: Send + Sync {
     fn limit_calls(&self, timeout: Duration);
     /// Creates the queue if it does not exist, and sets its options.
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>>;
-    /// Runs a [`Statement::Push`].
+    /// Runs a [`Statement::Push`] or a [`Statement::Schedule`].
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>>;
-    /// Returns the time at the broker.
-    fn now(&self) -> BoxFuture<'_, Result<Timestamp, Error>>;
+    /// Reports that a worker is alive, or has stopped.
+    fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>>;
     /// Stores a note about a message.
     fn note<'a>(&'a self, message: &'a MessageKey, group: &'a str, note: String) -> BoxFuture<'a, Result<(), Error>>;
 }
@@ -184,6 +183,26 @@ pub(crate) struct QueueSetup<'a> {
     /// The queue for copies of dead letters. `None` keeps the present option, which is `.dead` in a new queue. An empty
     /// text means no copies.
     pub dead_letter_to: Option<String>,
+    /// `None` keeps the present limit.
+    pub rate: Option<Rate>,
+}
+
+/// At most so many deliveries in any period. 0 means no limit.
+#[derive(Clone, Copy)]
+pub(crate) struct Rate {
+    pub jobs: u32,
+    pub period: Duration,
+}
+
+/// What a worker reports about itself.
+pub(crate) struct Presence {
+    /// Counts the workers of the process, from 1.
+    pub number: u32,
+    pub group: String,
+    pub queues: Vec<String>,
+    pub concurrency: usize,
+    pub leases: Vec<Uuid>,
+    pub is_stopped: bool,
 }
 
 /// How a worker treats the jobs of a queue.

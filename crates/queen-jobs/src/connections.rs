@@ -6,7 +6,7 @@
 use crate::Error;
 use crate::backend::{DEFAULT_LEASE, Database, call_timeout};
 use crate::enqueue::Statement;
-use crate::sql::{Driver, Line, broken, wait_statement};
+use crate::sql::{Driver, Line, broken, host_name, wait_statement};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(crate) trait Pool: Send + Sync + 'static {
     fn detach(&self) -> impl Future<Output = Result<Self::Connection, Error>> + Send;
     /// Closes the connections that nobody uses.
     fn close_idle(&self);
-    /// Runs a [`Statement::Push`] on a connection of the pool.
+    /// Runs a [`Statement::Push`] or a [`Statement::Schedule`] on a connection of the pool.
     fn push(&self, push: Statement) -> impl Future<Output = Result<String, Error>> + Send;
     /// Returns whether the connection is known to have ended.
     fn is_closed(connection: &Self::Connection) -> bool;
@@ -144,7 +144,7 @@ impl<P: Pool> Connections<P> {
 
 /// PostgreSQL cuts the name after 63 bytes, so a long host name must leave room for the process id.
 fn application_name() -> String {
-    let host = whoami::hostname().unwrap_or_else(|_| "unknown".to_owned());
+    let host = host_name();
     format!("queen-jobs {} {}", &host[..host.floor_char_boundary(44)], std::process::id())
 }
 
@@ -235,7 +235,7 @@ mod tests {
     async fn a_statement_that_is_slower_than_its_deadline_ends_at_last() {
         let (database, mut results) = (database(Slow(call_timeout(DEFAULT_LEASE) * 3)), Vec::new());
         for _ in 0..4 {
-            results.push(database.0.now().await.is_ok());
+            results.push(database.0.renew(&[], DEFAULT_LEASE).await.is_ok());
         }
         assert_eq!(results, [false, false, true, false]);
     }

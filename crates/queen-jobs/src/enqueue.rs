@@ -1,7 +1,7 @@
 //! Enqueues jobs.
 
 use crate::backend::Headers;
-use crate::{Error, Job};
+use crate::{Error, Job, Priority};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
@@ -54,6 +54,19 @@ pub enum Statement {
         queue: String,
         message_id: Uuid,
     },
+    State {
+        queue: String,
+        message_id: Uuid,
+    },
+    /// The result is the time until the next run in milliseconds, which is negative if the run is overdue.
+    Schedule {
+        queue: &'static str,
+        name: String,
+        cron: String,
+        body: Box<RawValue>,
+        partition: Option<&'static str>,
+        runs: usize,
+    },
     /// A query of [`crate::testing::run_all`]. The result is a JSON array with the first column of all rows.
     Rows {
         sql: String,
@@ -81,6 +94,7 @@ const MAX_TIMER_KEY_BYTES: usize = 512;
 pub struct Options {
     queue: Option<String>,
     key: Option<String>,
+    priority: Option<Priority>,
     after: Option<Duration>,
     at: Option<SystemTime>,
     unique: Option<String>,
@@ -133,6 +147,12 @@ impl Options {
     /// [`Self::unique`] are unique in a partition.
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
+    }
+
+    /// Sets the priority instead of [`Job::PRIORITY`]. Only a normal job can have a [`Self::key`]. Keys of [`Self::unique`]
+    /// are unique within a priority.
+    pub fn priority(self, priority: Priority) -> Self {
+        Self { priority: Some(priority), ..self }
     }
 
     /// Turns the job into a dead letter with the reason `expired` if no worker has started it before this time. This also
@@ -242,8 +262,8 @@ fn timer_key(partition: Option<&str>, unique: String) -> String {
     format!("sha256:{hash}")
 }
 
-/// Returns the statement that enqueues a job.
-pub(crate) fn push<J: Job>(job: &J, #[allow(unused_mut)] mut options: Options) -> Result<Statement, Error> {
+/// Returns the message for a job.
+pub(crate) fn body<J: Job>(job: &J, correlation_id: Option<String>) -> Result<Box<RawValue>, Error> {
     #[derive(Serialize)]
     struct Body<'a, J> {
         job_type: &'static str,
@@ -251,9 +271,21 @@ pub(crate) fn push<J: Job>(job: &J, #[allow(unused_mut)] mut options: Options) -
         #[serde(skip_serializing_if = "Option::is_none")]
         correlation_id: Option<String>,
     }
+    serde_json::value::to_raw_value(&Body { job_type: J::NAME, payload: job, correlation_id }).map_err(Error::Encode)
+}
+
+/// Returns the statement that enqueues a job.
+fn push<J: Job>(job: &J, #[allow(unused_mut)] mut options: Options) -> Result<Statement, Error> {
+    let partition = match (options.key, options.priority.unwrap_or(J::PRIORITY).partition()) {
+        (Some(_), Some(_)) => {
+            let problem = "a job with Options::key cannot be urgent or low; leave out the key, or set Priority::Normal";
+            return Err(Error::Configuration(problem.to_owned()));
+        }
+        (key, reserved) => key.or(reserved.map(str::to_owned)),
+    };
     let is_scheduled = options.after.is_some() || options.at.is_some();
     let (timer_key, unique) = match options.unique {
-        Some(unique) if is_scheduled => (Some(timer_key(options.key.as_deref(), unique)), None),
+        Some(unique) if is_scheduled => (Some(timer_key(partition.as_deref(), unique)), None),
         unique => (None, unique),
     };
     if unique.is_some() && options.transaction_id.is_some() {
@@ -263,12 +295,11 @@ pub(crate) fn push<J: Job>(job: &J, #[allow(unused_mut)] mut options: Options) -
     let until = if options.is_unique_until_started { "started" } else { "settled" };
     #[cfg(feature = "opentelemetry")]
     crate::trace_context::add_to(&mut options.headers);
-    let body = Body { job_type: J::NAME, payload: job, correlation_id: options.correlation_id };
     let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     Ok(Statement::Push {
         queue: options.queue.unwrap_or_else(|| J::QUEUE.to_owned()),
-        partition: options.key,
-        body: serde_json::value::to_raw_value(&body).map_err(Error::Encode)?,
+        partition,
+        body: body(job, options.correlation_id)?,
         headers: Some(options.headers).filter(|headers| !headers.is_empty()),
         delay: options.after.map(|delay| delay.as_secs_f64()),
         deliver_at: options.at.map(seconds),

@@ -33,10 +33,35 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     const NAME: &'static str;
     /// The queue to which the jobs go.
     const QUEUE: &'static str;
+    /// The priority of jobs without [`Options::priority`](crate::Options::priority).
+    const PRIORITY: Priority = Priority::Normal;
 
     /// Returns how often a failing job is tried, and the pauses between the attempts.
     fn retry() -> Retry {
         Retry::default()
+    }
+}
+
+/// Which jobs of a queue workers take first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Priority {
+    /// Before all others.
+    Urgent,
+    /// After the urgent ones.
+    #[default]
+    Normal,
+    /// Only when no other job can start.
+    Low,
+}
+
+impl Priority {
+    /// Returns the partition that the broker reserves for this priority.
+    pub(crate) const fn partition(self) -> Option<&'static str> {
+        match self {
+            Self::Urgent => Some("__URGENT__"),
+            Self::Normal => None,
+            Self::Low => Some("__LOW__"),
+        }
     }
 }
 

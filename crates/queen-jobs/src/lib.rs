@@ -14,11 +14,13 @@ mod envelope;
 mod error;
 mod handler;
 mod job;
+mod job_state;
 mod memory;
 mod panic;
 mod policy;
 #[cfg(feature = "queuey")]
 pub mod queuey;
+mod schedule;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 mod sql;
 #[cfg(feature = "sqlx")]
@@ -41,6 +43,7 @@ pub use enqueue::{Cancelled, Connection, Options, cancel, enqueue, enqueue_with}
 pub use envelope::Envelope;
 pub use error::{BoxError, Error, JobError};
 pub use handler::{Argument, Handler, State};
-pub use job::{Job, Retry};
+pub use job::{Job, Priority, Retry};
+pub use job_state::{JobState, job_state};
 pub use memory::{AttemptLog, MemoryBackend};
 pub use worker::{Attempt, AttemptResult, DeadLetter, Stats, Worker, declare};

@@ -1,12 +1,18 @@
 //! Jobs in memory, for tests without a database.
 
-use crate::backend::{Backend, Database, Delivered, Headers, Leased, MessageKey, Mode, QueueSetup, Settling, Take};
+mod rate;
+
+use crate::backend::{
+    Backend, Database, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take,
+};
 use crate::enqueue::{Connection, DEADLINE_HEADER, DEFAULT_PARTITION, Statement};
 use crate::envelope::{Envelope, Origin};
 use crate::policy::{MAX_PAUSE, Settlement};
-use crate::{Error, Job};
+use crate::schedule::Schedule;
+use crate::{Error, Job, Priority};
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
+use rate::Window;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -52,6 +58,8 @@ struct Queues {
     processed: BTreeSet<(String, String, Uuid)>,
     /// The queues whose named partitions keep their order.
     ordered: BTreeSet<String>,
+    /// The queues that have a rate limit.
+    windows: BTreeMap<String, Window>,
     next_id: u128,
 }
 
@@ -61,7 +69,7 @@ impl Queues {
         let taken = self.taken.values().map(|(_, job)| job);
         // A scheduled job joins its partition when it is due.
         let mut jobs: Vec<&Stored> = (self.waiting.iter().chain(taken))
-            .filter(|job| job.partition.is_some() && self.ordered.contains(&job.queue))
+            .filter(|job| job.partition.is_some() && job.rank() == NORMAL_RANK && self.ordered.contains(&job.queue))
             .filter(|job| job.is_started || job.due <= now)
             .collect();
         jobs.sort_by_key(|job| (!job.is_started, job.due, job.id));
@@ -73,16 +81,33 @@ impl Queues {
     fn next_due(&self, queues: &[String]) -> Option<Instant> {
         let held_back = self.held_back(Instant::now());
         let free = self.waiting.iter().filter(|job| queues.contains(&job.queue) && !held_back.contains(&job.id));
-        free.map(|job| job.due).min()
+        let opens_at = |job: &Stored| self.windows.get(&job.queue).and_then(Window::opens_at);
+        free.map(|job| opens_at(job).map_or(job.due, |time| time.max(job.due))).min()
+    }
+
+    /// Returns the result of `queen.job_state`.
+    fn state(&self, queue: &str, id: Uuid) -> &'static str {
+        let is_wanted = |job: &Envelope| job.job_id == id && job.queue == queue;
+        match self.waiting.iter().find(|job| job.id == id && job.queue == queue) {
+            Some(job) if !job.is_started && job.due > Instant::now() => "scheduled",
+            Some(_) => "waiting",
+            None if self.taken.get(&id).is_some_and(|(_, job)| job.queue == queue) => "running",
+            None if self.acked.iter().any(is_wanted) => "done",
+            None if self.dead_letters.iter().any(|(job, _)| is_wanted(job)) => "dead",
+            None => "unknown",
+        }
     }
 }
 
+#[derive(Clone)]
 struct Stored {
     id: Uuid,
     queue: String,
     /// `None` for the default partition.
     partition: Option<String>,
     timer_key: Option<String>,
+    /// The name of the schedule of which the job is a run.
+    schedule: Option<String>,
     transaction_id: Option<String>,
     body: Box<RawValue>,
     headers: Option<Headers>,
@@ -94,7 +119,18 @@ struct Stored {
     deferrals: u32,
 }
 
+const NORMAL_RANK: u8 = 1;
+
 impl Stored {
+    /// Jobs with a lower rank are delivered first.
+    fn rank(&self) -> u8 {
+        match self.partition.as_deref() {
+            name if name == Priority::Urgent.partition() => NORMAL_RANK - 1,
+            name if name == Priority::Low.partition() => NORMAL_RANK + 1,
+            _ => NORMAL_RANK,
+        }
+    }
+
     fn is_expired(&self, now_ms: u64) -> bool {
         let deadline = self.headers.as_ref().and_then(|headers| headers.get(DEADLINE_HEADER)?.as_str());
         let deadline = deadline.and_then(|time| time.parse::<Timestamp>().ok());
@@ -173,6 +209,7 @@ impl MemoryBackend {
             queue: queue.to_owned(),
             partition: None,
             timer_key: None,
+            schedule: None,
             transaction_id: None,
             body,
             headers: None,
@@ -207,6 +244,21 @@ impl MemoryBackend {
         drop(queues);
         self.0.changed.notify_waiters();
         id
+    }
+
+    /// Replaces the coming runs of a schedule by so many copies of `job`. Returns the milliseconds until the first one.
+    fn schedule(&self, job: &Stored, schedule: &Schedule, runs: usize) -> u64 {
+        let now_ms = self.now_ms();
+        let is_coming =
+            |one: &Stored| (&one.queue, &one.schedule) == (&job.queue, &job.schedule) && one.stored_at_ms > now_ms;
+        self.lock().waiting.retain(|one| !is_coming(one));
+        let times = schedule.times_after(Timestamp::from_millisecond(now_ms as i64).unwrap_or_default()).take(runs);
+        let times: Vec<u64> = times.map(|time| time.as_millisecond().unsigned_abs()).collect();
+        for &stored_at_ms in &times {
+            let due = Instant::now() + Duration::from_millis(stored_at_ms.saturating_sub(now_ms));
+            self.add(Stored { stored_at_ms, due, ..job.clone() }, None);
+        }
+        times.first().map_or(u64::from(u32::MAX), |first| first.saturating_sub(now_ms))
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {
@@ -257,7 +309,12 @@ impl MemoryBackend {
         queues.dead_letters.extend(expired.into_iter().map(|job| (job, "expired".to_owned())));
         let held_back = queues.held_back(now);
         let is_due = |job: &mut Stored| job.queue == queue && job.due <= now && !held_back.contains(&job.id);
+        let places = queues.windows.get_mut(queue).map_or(places, |window| window.room(now).min(places));
+        queues.waiting.sort_by_key(Stored::rank);
         let taken: Vec<Stored> = queues.waiting.extract_if(.., is_due).take(places).collect();
+        if let Some(window) = queues.windows.get_mut(queue) {
+            window.record(now, taken.len());
+        }
         let deliver = |mut job: Stored| {
             job.is_started = true;
             let message = Delivered {
@@ -326,7 +383,12 @@ impl Backend for MemoryBackend {
     fn limit_calls(&self, _: Duration) {}
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {
-        let ordered = &mut self.lock().ordered;
+        let Queues { ordered, windows, .. } = &mut *self.lock();
+        match setup.rate {
+            Some(rate) if rate.jobs == 0 => drop(windows.remove(setup.queue)),
+            Some(rate) => windows.entry(setup.queue.to_owned()).or_insert_with(|| Window::new(rate)).rate = rate,
+            None => {}
+        }
         if setup.is_ordered {
             ordered.insert(setup.queue.to_owned());
         }
@@ -341,8 +403,8 @@ impl Backend for MemoryBackend {
         })
     }
 
-    fn now(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        Box::pin(async { Ok(Timestamp::from_millisecond(self.now_ms() as i64).unwrap_or_default()) })
+    fn report<'a>(&'a self, _: &'a Presence) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async { Ok(()) })
     }
 
     fn note<'a>(&'a self, _: &'a MessageKey, _group: &'a str, _note: String) -> BoxFuture<'a, Result<(), Error>> {
@@ -392,6 +454,12 @@ impl Connection for &MemoryBackend {
                 // The next job of an ordered partition may be free.
                 self.0.changed.notify_waiters();
                 status.to_owned()
+            }
+            Statement::State { queue, message_id } => self.lock().state(&queue, message_id).to_owned(),
+            Statement::Schedule { queue, name, cron, body, partition, runs } => {
+                let (schedule, partition) = (Some(name), partition.map(str::to_owned));
+                let job = Stored { schedule, partition, ..self.new_job(queue, body, Duration::ZERO) };
+                self.schedule(&job, &Schedule::parse(&cron).map_err(Error::Configuration)?, runs).to_string()
             }
             Statement::Rows { .. } => {
                 let problem = "run_all needs a database; use testing::Harness for jobs in memory";

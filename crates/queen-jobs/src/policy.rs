@@ -30,7 +30,7 @@ pub(crate) enum Settlement {
     /// was not committed.
     CompletedByHandler,
     /// The attempt failed, and the job is tried again after the pause.
-    Retried { after: Duration, error: String },
+    Retried { after: Duration, error: String, job: String, traceback: Option<String> },
     /// The job waits, and no attempt is counted.
     Deferred { after: Duration, reason: String },
     /// The job comes again after the pause, as if it had not been delivered.
@@ -42,6 +42,14 @@ pub(crate) enum Settlement {
 impl Settlement {
     /// For a job that the worker has taken, but will not finish.
     pub const GIVEN_BACK: Self = Self::Released { after: Duration::ZERO };
+
+    /// Names the job type in a failure.
+    pub fn of_job(mut self, name: &str) -> Self {
+        if let Self::Retried { job, .. } | Self::Dead(Death { job, .. }) = &mut self {
+            name.clone_into(job);
+        }
+        self
+    }
 
     /// Returns what has this effect in a queue of the mode.
     pub fn in_mode(self, mode: Mode) -> Self {
@@ -104,7 +112,8 @@ pub(crate) fn settle(outcome: Outcome, attempt: u32, retry: &Retry, random: f64)
         let max = retry.max_attempts();
         if attempt < max {
             let after = after.unwrap_or_else(|| retry.pause(attempt, random));
-            return Settlement::Retried { after, error: error.to_string() };
+            let traceback = traceback::of(&*error);
+            return Settlement::Retried { after, error: error.to_string(), job: String::new(), traceback };
         }
         let reason = format!("max attempts ({max}) exhausted after attempt {attempt}: {error}");
         Settlement::Dead(Death::new("transient", "retries_exhausted", reason).caused_by(&error))

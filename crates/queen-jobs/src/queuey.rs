@@ -87,6 +87,7 @@ impl Backend for QueenBackend {
                 is_ordered: false,
                 keep_finished: None,
                 dead_letter_to: None,
+                rate: None,
             };
             match database.0.declare(&setup).await {
                 Ok(mode) => _ = lock(&self.modes).insert(queue.name.clone(), mode),
@@ -341,7 +342,8 @@ impl Delivery for QueenDelivery {
 
     // The broker counts failures and deferrals, so the next delivery has the counts of `_next`.
     async fn retry(self: Box<Self>, _next: Envelope, delay: Duration) -> Result<()> {
-        self.settle(Settlement::Retried { after: delay, error: "retried".to_owned() }).await
+        let job = self.envelope.job_type.clone();
+        self.settle(Settlement::Retried { after: delay, error: "retried".to_owned(), job, traceback: None }).await
     }
 
     async fn defer(self: Box<Self>, _next: Envelope, delay: Duration) -> Result<()> {

@@ -5,11 +5,10 @@
 //! PgBouncer works in transaction mode.
 
 use crate::Error;
-use crate::backend::{Backend, Delivered, Headers, Leased, MessageKey, Mode, QueueSetup, Settling, Take};
+use crate::backend::{Backend, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take};
 use crate::enqueue::{Connection, Statement};
 use crate::policy::{MAX_PAUSE, Settlement};
 use futures_util::future::BoxFuture;
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -21,7 +20,7 @@ use uuid::Uuid;
 
 /// Runs the worker's statements, outside of a transaction block.
 pub(crate) trait Driver: Send + Sync {
-    /// Runs a [`Statement::Push`] on a connection of the pool.
+    /// Runs a [`Statement::Push`] or a [`Statement::Schedule`] on a connection of the pool.
     fn push(&self, push: Statement) -> BoxFuture<'_, Result<String, Error>>;
     /// Runs a statement, and returns the first column of each row.
     fn query<'a>(&'a self, line: Line, sql: &'a str, argument: &'a str) -> BoxFuture<'a, Result<Vec<String>, Error>>;
@@ -116,6 +115,8 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
 const DECLARE: &str =
     "SELECT queen.declare_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
 
+const CONFIGURE: &str = "SELECT queen.configure($1::json ->> 'queue', ($1::json ->> 'options')::jsonb)::text";
+
 /// The result of [`DECLARE`].
 #[derive(Deserialize)]
 struct Declared {
@@ -130,8 +131,16 @@ pub(crate) fn wait_statement(time: Duration) -> String {
     format!("CALL queen.wait_any((string_to_array($1, E'\\n'))[2:], split_part($1, E'\\n', 1), {milliseconds})")
 }
 
-/// Returns the time in milliseconds since 1970.
-const NOW: &str = "SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::bigint::text";
+/// Gives up on a lock soon, because settlements and renewals need the same connection. The subquery runs first.
+const REPORT: &str = "\
+SELECT queen.report_worker($1::json ->> 'worker', $1::json ->> 'group',
+                           ARRAY(SELECT json_array_elements_text($1::json -> 'queues')),
+                           ($1::json ->> 'details')::jsonb)::text
+ WHERE (SELECT set_config('lock_timeout', '100ms', true)) IS NOT NULL";
+
+pub(crate) fn host_name() -> String {
+    whoami::hostname().unwrap_or_else(|_| "unknown".to_owned())
+}
 
 const NOTE: &str = "\
 SELECT queen.record_trace(($1::json ->> 'partition_id')::uuid, $1::json ->> 'transaction_id', $1::json -> 'note',
@@ -161,6 +170,14 @@ impl Statement {
                                            consumer_group => $1::json ->> 'group')::text"
             }
             Self::Cancel { .. } => "SELECT queen.cancel($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
+            Self::State { .. } => "SELECT queen.job_state($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
+            Self::Schedule { .. } => {
+                "SELECT floor(date_part('epoch', s.next_run_at - clock_timestamp()) * 1000)::bigint::text
+                   FROM queen.schedule($1::json ->> 'queue', $1::json ->> 'name', $1::json ->> 'cron',
+                                       ($1::json ->> 'body')::jsonb, coalesce($1::json ->> 'partition', 'Default'),
+                                       runs => ($1::json ->> 'runs')::int) s
+                  WHERE (SELECT set_config('lock_timeout', '1s', true)) IS NOT NULL"
+            }
             Self::Rows { sql, argument } => {
                 return Ok((
                     format!("SELECT coalesce(json_agg(r.c), '[]')::text FROM ({sql}) r (c)"),
@@ -231,7 +248,9 @@ fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> serde_json::V
         Settlement::Completed => {}
         // If the handler's transaction was committed, the message has left the lease, and the broker refuses this.
         Settlement::CompletedByHandler => set("status", "retry".into()),
-        Settlement::Retried { after, error } => {
+        Settlement::Retried { after, error, job, traceback } => {
+            set("job", text(job));
+            set("traceback", traceback.as_deref().map(text).into());
             set("status", "failed".into());
             set("delay", seconds(after));
             set("error", text(error));
@@ -342,6 +361,16 @@ impl<D: Driver> Backend for D {
             for note in notes {
                 tracing::warn!("{note}");
             }
+            if let Some(rate) = setup.rate {
+                let options = json!({"rateLimit": rate.jobs, "ratePeriodSeconds": rate.period.as_secs()});
+                let argument = json!({"queue": setup.queue, "options": options}).to_string();
+                self.query(Line::Settling, CONFIGURE, &argument).await.map_err(|error| {
+                    match error.is_about_data() {
+                        true => Error::Configuration(error.for_log()),
+                        false => error,
+                    }
+                })?;
+            }
             Ok(mode)
         })
     }
@@ -350,10 +379,16 @@ impl<D: Driver> Backend for D {
         Driver::push(self, push)
     }
 
-    fn now(&self) -> BoxFuture<'_, Result<Timestamp, Error>> {
-        Box::pin(async {
-            let rows = self.query(Line::Settling, NOW, "").await?;
-            Ok(rows.first().and_then(|ms| Timestamp::from_millisecond(ms.parse().ok()?).ok()).unwrap_or_default())
+    fn report<'a>(&'a self, presence: &'a Presence) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Presence { number, group, queues, concurrency, leases, is_stopped } = presence;
+            let suffix = if *number > 1 { format!("/{number}") } else { String::new() };
+            let worker = format!("{} {}{suffix}", host_name(), std::process::id());
+            let library = concat!("rust ", env!("CARGO_PKG_VERSION"));
+            let details =
+                json!({"library": library, "concurrency": concurrency, "leases": leases, "stopped": is_stopped});
+            let argument = json!({"worker": worker, "group": group, "queues": queues, "details": details});
+            self.query(Line::Settling, REPORT, &argument.to_string()).await.map(drop)
         })
     }
 

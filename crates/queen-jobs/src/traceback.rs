@@ -1,4 +1,4 @@
-//! Describes where the error of a dead letter has come from.
+//! Describes where the error of a failed attempt has come from.
 
 use crate::panic::{self, Panic};
 use std::error::Error;

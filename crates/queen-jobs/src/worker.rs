@@ -3,6 +3,7 @@
 mod attempt;
 mod cron;
 mod leases;
+mod presence;
 mod report;
 mod run;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
@@ -11,13 +12,14 @@ mod settle;
 pub(crate) mod setup;
 mod turns;
 
-use crate::backend::{DEFAULT_LEASE, Database, call_timeout};
+use crate::backend::{DEFAULT_LEASE, Database, Rate, call_timeout};
 use crate::handler::{Handler, States};
+use crate::policy::MAX_PAUSE;
 use crate::{Context, Envelope, Error, Job, JobError, Retry};
 use futures_util::future::BoxFuture;
 pub use report::{Attempt, AttemptResult, Stats};
 pub use setup::declare;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -69,6 +71,7 @@ pub struct Worker {
     dead_letter_copies: DeadLetterCopies,
     is_ordered: bool,
     keep_finished: Option<Duration>,
+    rates: BTreeMap<String, Rate>,
 }
 
 type AttemptHook = Box<dyn Fn(&Attempt) + Send + Sync>;
@@ -135,6 +138,7 @@ impl Worker {
             dead_letter_copies: DeadLetterCopies::Unchanged,
             is_ordered: false,
             keep_finished: None,
+            rates: BTreeMap::new(),
         }
     }
 
@@ -162,8 +166,8 @@ impl Worker {
         self
     }
 
-    /// Enqueues a job at the times of a cron schedule: five fields and the name of a time zone, which is UTC by default.
-    /// However many workers have the entry, they enqueue one job each time.
+    /// Enqueues a job at the times of a cron schedule: five fields or a name such as `@daily`, and a time zone, which is
+    /// UTC by default. However many workers have the entry, there is one job each time.
     ///
     /// ```
     /// # use queen_jobs::{Job, JobError, Worker};
@@ -175,8 +179,9 @@ impl Worker {
     /// ```
     ///
     /// If a clock change skips the time, the job runs right after the change. If the time occurs twice, the job runs once.
-    /// The next two jobs are stored in `queen.timers` up to a week ahead, so they also run if you remove the entry. If all
-    /// workers are stopped for longer, the jobs after these two do not run.
+    /// The worker declares the next two runs in `queen.schedules`, with a new result of `job` after each run and at least
+    /// hourly. So these two also run if you remove the entry, and later ones do not if all workers are stopped. It needs the
+    /// role `queen_producer`.
     pub fn cron<J: Job>(
         mut self,
         name: impl Into<String>,
@@ -203,6 +208,21 @@ impl Worker {
     /// Sets how many jobs run at once in this process. The default is 16.
     pub fn concurrency(self, jobs: usize) -> Self {
         Self { concurrency: jobs.max(1), ..self }
+    }
+
+    /// Starts at most so many jobs of a queue in any period of this length, over all workers of the group. Retries count,
+    /// too. The period is whole seconds.
+    ///
+    /// The limit is stored with the queue (options `rateLimit` and `ratePeriodSeconds`), so it also applies to other
+    /// workers, and stays until one sets 0 jobs.
+    pub fn rate_limit(mut self, queue: impl Into<String>, jobs: u32, period: Duration) -> Self {
+        if period.is_zero() || period.subsec_nanos() > 0 || period > MAX_PAUSE {
+            let mistake =
+                format!("the period of a rate limit must be a positive number of whole seconds, not {period:?}");
+            self.mistake.get_or_insert(mistake);
+        }
+        self.rates.insert(queue.into(), Rate { jobs, period });
+        self
     }
 
     /// Sets the longest time of one attempt. By default, there is no limit. The worker drops the handler's future at its
@@ -309,8 +329,7 @@ impl Worker {
         let database = database.into();
         database.0.limit_calls(call_timeout(self.lease));
         let queues = setup::declare_if_allowed(&*database.0, &self).await?;
-        run::run(self, database, queues, stop).await;
-        Ok(())
+        run::run(self, database, queues, stop).await
     }
 
     fn log_start(&self) {
@@ -342,7 +361,10 @@ impl Worker {
                 format!("the handler for `{name}` needs the state {state}; add it with Worker::state")
             }
             _ if self.all_queues().is_empty() => "the worker has no handler; add one with Worker::handle".to_owned(),
-            _ => return Ok(()),
+            _ => match self.rates.keys().find(|queue| !self.all_queues().contains(queue)) {
+                Some(queue) => format!("the worker has a rate limit for the queue `{queue}`, but does not serve it"),
+                None => return Ok(()),
+            },
         };
         Err(Error::Configuration(problem))
     }

@@ -51,14 +51,14 @@ impl Shared {
             let waited = Duration::from_millis(message.now_ms.saturating_sub(message.stored_at_ms));
             let report = Report::start(&self.worker, &job, waited);
             let retry = self.worker.handlers.get(job.job_type.as_str()).map(|one| one.retry).unwrap_or_default();
-            let mut settlement = match is_job {
+            let settlement = match is_job {
                 true => self.run_handler(&job, message, &retry).await,
                 false => settle(Outcome::MalformedEnvelope, job.attempt, &retry, 0.0),
             };
+            let settlement = settlement.of_job(&job.job_type);
             self.log(&settlement);
             report.end(&settlement);
-            if let Settlement::Dead(death) = &mut settlement {
-                death.job.clone_from(&job.job_type);
+            if let Settlement::Dead(death) = &settlement {
                 self.call_dead_letter_hook(&job, death).await;
             }
             settlement
@@ -114,7 +114,9 @@ impl Shared {
     fn log(&self, settlement: &Settlement) {
         match settlement {
             Settlement::Completed | Settlement::CompletedByHandler => debug!("job done"),
-            Settlement::Retried { after, error } => warn!(?after, "attempt failed, the job is tried again: {error}"),
+            Settlement::Retried { after, error, .. } => {
+                warn!(?after, "attempt failed, the job is tried again: {error}")
+            }
             Settlement::Deferred { after, reason } => info!(?after, "job deferred: {reason}"),
             Settlement::Released { .. } => {}
             Settlement::Dead(death) => {

@@ -55,6 +55,11 @@ impl Leases {
         self.lock().len()
     }
 
+    /// Returns the leases that are not over by our own clock.
+    pub fn live(&self) -> BTreeSet<Uuid> {
+        self.lock().values().filter(|held| held.ends.is_some()).map(|held| held.key.lease).collect()
+    }
+
     pub fn contains(&self, message_id: &Uuid) -> bool {
         self.lock().contains_key(message_id)
     }
@@ -130,8 +135,7 @@ impl Leases {
             sleep_until(next).await;
             let sent = Instant::now();
             next = sent + lease / 3;
-            let live: BTreeSet<Uuid> =
-                self.lock().values().filter(|held| held.ends.is_some()).map(|held| held.key.lease).collect();
+            let live = self.live();
             if live.is_empty() {
                 continue;
             }

@@ -9,10 +9,12 @@
 
 use super::attempt::Shared;
 use super::leases::{Ended, Held, Leases};
+use super::presence::Reporter;
 use super::settle::Settler;
 use super::setup::Queue;
 use super::turns::Turns;
 use super::{DATABASE_RETRY_PAUSE, Worker};
+use crate::Error;
 use crate::backend::{Backend, Database, Delivered, MAX_WAIT, Mode, Take, call_timeout};
 use crate::panic::Panic;
 use crate::policy::MAX_PAUSE;
@@ -47,18 +49,29 @@ const LAST_POP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping worker waits for the handlers that it has dropped. Only one that blocks its thread needs longer.
 const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, queues: Vec<Queue>, stop: S) {
+pub(super) async fn run<S: Future>(
+    mut worker: Worker,
+    database: Database,
+    queues: Vec<Queue>,
+    stop: S,
+) -> Result<(), Error> {
     let mut stop = pin!(stop);
     // Poll `stop` before the first job starts, because `ctrl_c()` installs its signal handler only when it is polled.
     if stop.as_mut().now_or_never().is_some() {
-        return;
+        return Ok(());
     }
     let (broker, leases, grace) = (database.0.clone(), Leases::default(), worker.grace.min(MAX_PAUSE));
     // Dropping a set ends its tasks.
     let mut background = JoinSet::new();
     for entry in std::mem::take(&mut worker.cron) {
-        background.spawn(entry.run(broker.clone()));
+        let pause = tokio::select! {
+            biased;
+            _ = &mut stop => return Ok(()),
+            pause = entry.start(&*broker) => pause?,
+        };
+        background.spawn(entry.run(broker.clone(), pause));
     }
+    let reporter = Reporter::start(&worker, broker.clone(), leases.clone());
     background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));
     if broker.ends_leases() {
         background.spawn(leases.clone().watch_the_clock(worker.lease));
@@ -87,6 +100,10 @@ pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, queue
             run.settling.spawn(run.settler.clone().settle(std::mem::take(&mut run.ended)));
         }
         run.suspect = run.suspect.filter(|(id, until)| run.leases.contains(id) && *until > Instant::now());
+        // A job that is taken only to be given back would count towards the rate limit.
+        if deadline.is_none() && stop.as_mut().now_or_never().is_some() {
+            deadline = Some(begin_to_stop());
+        }
         if deadline.is_none() && run.may_take() {
             let mut taking = pin!(run.take());
             tokio::select! {
@@ -99,7 +116,7 @@ pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, queue
             }
         }
         if deadline.is_some() && run.jobs.is_empty() && run.settling.is_empty() && run.ended.is_empty() {
-            return;
+            break;
         }
         tokio::select! {
             Some(job) = run.jobs.join_next() => run.collect(job).await,
@@ -107,10 +124,14 @@ pub(super) async fn run<S: Future>(mut worker: Worker, database: Database, queue
             Some(_) = run.waiting.join_next() => {}
             () = sleep_until(run.suspect.map_or_else(Instant::now, |(_, until)| until)), if run.suspect.is_some() => {}
             _ = &mut stop, if deadline.is_none() => deadline = Some(begin_to_stop()),
-            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => break,
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                run.end_after_grace().await;
+                break;
+            }
         }
     }
-    run.end_after_grace().await;
+    reporter.stop().await;
+    Ok(())
 }
 
 struct Run {

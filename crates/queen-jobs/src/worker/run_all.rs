@@ -33,7 +33,8 @@ const BATCH: usize = 1000;
 /// # Ok(()) }
 /// ```
 ///
-/// In an ordered partition, a job that is retried or deferred holds back the later ones.
+/// In an ordered partition, a job that is retried or deferred holds back the later ones. [`Worker::rate_limit`] has no
+/// effect, but a limit that is stored with the queue has.
 ///
 /// Handlers cannot use the transaction. Their calls of [`Context::complete`](crate::Context::complete) and
 /// [`Context::first_time`](crate::Context::first_time) have no effect on the database, as with
@@ -45,6 +46,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
     let broker = Borrowed(tokio::sync::Mutex::new(connection));
     worker.check()?;
     crate::panic::remember_locations();
+    worker.rates.clear();
     let mut queues = declare_on(&broker, &worker).await?;
     // Jobs are otherwise stored when the transaction commits.
     broker.query(Line::Taking, "SELECT queen.flush()::text", "").await?;

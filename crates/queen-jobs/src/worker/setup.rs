@@ -36,7 +36,8 @@ pub(super) async fn declare_on(broker: &dyn Backend, worker: &Worker) -> Result<
         };
         let Worker { group, is_ordered, keep_finished, .. } = worker;
         let (is_ordered, keep_finished) = (*is_ordered, *keep_finished);
-        let setup = QueueSetup { queue: &name, group, attempts, is_ordered, dead_letter_to, keep_finished };
+        let rate = worker.rates.get(&name).copied();
+        let setup = QueueSetup { queue: &name, group, attempts, is_ordered, dead_letter_to, keep_finished, rate };
         let mode = broker.declare(&setup).await?;
         queues.push(Queue { name, mode });
     }
@@ -60,8 +61,8 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
 pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
         "without the role queen_admin, the worker cannot set up or check its queues ({}). It takes each job with a \
-         lease of its own, so ordered partitions keep their order. Deadlines and the limit of deliveries apply only if \
-         `declare` has set up the queues",
+         lease of its own, so ordered partitions keep their order. Deadlines, rate limits and the limit of deliveries \
+         apply only if `declare` has set up the queues",
         queues.join(", ")
     );
 }

@@ -1,0 +1,64 @@
+//! Reads cron expressions by the rules of `queen.schedule`, for the early check of a worker and for jobs in memory.
+
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+/// The times of a cron expression.
+pub(crate) struct Schedule {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+impl Schedule {
+    /// Reads five fields or a name such as `@daily`, and then optionally a time zone. Returns the problem if the text is
+    /// not valid, or has no time in the future.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let (fields, zone) = match text.split_whitespace().collect::<Vec<_>>().as_slice() {
+            [fields @ .., zone] if fields.len() == 5 => (fields.join(" "), *zone),
+            [name, zone] if name.starts_with('@') => ((*name).to_owned(), *zone),
+            fields => (fields.join(" "), "UTC"),
+        };
+        // By default, croner would skip or repeat 02:30 of `30 2,14 * * *` when the clock changes.
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
+        let parser = parser.seconds(Seconds::Disallowed).year(Year::Disallowed).build();
+        let cron = parser.parse(&fields).map_err(|problem| problem.to_string())?;
+        let zone = TimeZone::get(zone).map_err(|problem| problem.to_string())?;
+        cron.find_next_occurrence(&Timestamp::now().to_zoned_datetime(zone.clone()), false)
+            .map_err(|problem| problem.to_string())?;
+        Ok(Self { cron, zone })
+    }
+
+    pub fn times_after(&self, time: Timestamp) -> impl Iterator<Item = Timestamp> {
+        self.cron
+            .iter_after(time.to_zoned_datetime(self.zone.clone()))
+            .map(|next| next.timestamp())
+            .filter(move |next| *next > time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn times(schedule: &str, after: &str) -> Vec<String> {
+        let schedule = Schedule::parse(schedule).unwrap();
+        schedule.times_after(after.parse().unwrap()).take(2).map(|time| time.to_string()).collect()
+    }
+
+    /// In March, 02:00 to 03:00 does not exist. In October, it exists twice.
+    #[test]
+    fn jobs_run_once_when_the_clock_changes() {
+        let (once, twice) = ("30 2 * * * Europe/Berlin", "30 2,14 * * * Europe/Berlin");
+        assert_eq!(times(once, "2026-03-28T12:00:00Z"), ["2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
+        assert_eq!(times(once, "2026-10-24T12:00:00Z"), ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
+        assert_eq!(times(twice, "2026-03-28T20:00:00Z"), ["2026-03-29T01:00:00Z", "2026-03-29T12:30:00Z"]);
+        assert_eq!(times(twice, "2026-10-24T20:00:00Z"), ["2026-10-25T00:30:00Z", "2026-10-25T13:30:00Z"]);
+    }
+
+    #[test]
+    fn a_name_can_have_a_time_zone() {
+        assert_eq!(times("@daily Asia/Tokyo", "2026-01-01T00:00:00Z")[0], "2026-01-01T15:00:00Z");
+    }
+}

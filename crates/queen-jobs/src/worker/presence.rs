@@ -1,0 +1,60 @@
+//! Tells the broker that the worker is alive, and which leases it holds.
+
+use super::Worker;
+use super::leases::Leases;
+use crate::backend::{Backend, Presence};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::warn;
+
+const PERIOD: Duration = Duration::from_secs(10);
+/// How long a stopping worker waits for its last report.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+static STARTED_WORKERS: AtomicU32 = AtomicU32::new(0);
+
+/// Reports until it is stopped or dropped. One task makes all reports, so that none can overtake the last one.
+pub(super) struct Reporter {
+    task: JoinSet<()>,
+    stop: oneshot::Sender<()>,
+}
+
+impl Reporter {
+    pub fn start(worker: &Worker, broker: Arc<dyn Backend>, leases: Leases) -> Self {
+        let mut presence = Presence {
+            number: STARTED_WORKERS.fetch_add(1, Relaxed) + 1,
+            group: worker.group.clone(),
+            queues: worker.all_queues(),
+            concurrency: worker.concurrency,
+            leases: Vec::new(),
+            is_stopped: false,
+        };
+        let ((stop, mut stopped), mut task) = (oneshot::channel(), JoinSet::new());
+        task.spawn(async move {
+            let mut has_warned = false;
+            loop {
+                presence.leases = Vec::from_iter(leases.live());
+                if let Err(error) = broker.report(&presence).await
+                    && !std::mem::replace(&mut has_warned, true)
+                {
+                    warn!("cannot report this worker, so the console may not list it: {}", error.for_log());
+                }
+                if presence.is_stopped {
+                    return;
+                }
+                presence.is_stopped = timeout(PERIOD, &mut stopped).await.is_ok();
+            }
+        });
+        Self { task, stop }
+    }
+
+    /// Reports that the worker has stopped.
+    pub async fn stop(mut self) {
+        _ = self.stop.send(());
+        _ = timeout(LAST_REPORT_TIMEOUT, self.task.join_next()).await;
+    }
+}

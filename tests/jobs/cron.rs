@@ -1,0 +1,122 @@
+//! Schedules: one job for each time, however many workers declare them.
+
+use crate::support::{Database, Log, Process, Running, Task, log_job, wait_for};
+use queen_jobs::{JobError, Worker, enqueue};
+use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Without deduplication, a second job for one time would be stored.
+async fn database() -> Database {
+    let db = Database::new().await;
+    db.session.run(r#"SELECT queen.configure('tasks', '{"dedupWindowSeconds": 0}')"#).await;
+    db
+}
+
+/// Waits for the time of the next run.
+async fn sleep_until_run(db: &Database) {
+    db.session.wait_for("SELECT count(*) = 1 FROM queen.schedules").await;
+    let rest =
+        "SELECT greatest(0, date_part('epoch', next_run_at - clock_timestamp()) * 1000)::bigint FROM queen.schedules";
+    tokio::time::sleep(Duration::from_millis(db.session.number(rest).await.unsigned_abs())).await;
+}
+
+/// Returns the number of jobs, after checking that each is for another minute.
+async fn count_runs(db: &Database) -> usize {
+    let jobs = db.session.number("SELECT count(*) FROM queen.messages('tasks')").await;
+    let minutes = "SELECT count(DISTINCT transaction_id) FROM queen.messages('tasks')
+                    WHERE transaction_id LIKE 'cron:each minute:____-__-__T__:__:00Z'";
+    assert_eq!(db.session.number(minutes).await, jobs);
+    jobs as usize
+}
+
+/// Schedules have a resolution of a minute, so this test waits for the next full minute.
+#[tokio::test]
+async fn three_workers_enqueue_one_cron_job_each_minute() {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let db = database().await;
+    let start = || {
+        let worker = Worker::new().handle(async |_: Task| Err(JobError::fatal("no printer")));
+        let worker = worker.cron("each minute", "* * * * *", || Task { n: CALLS.fetch_add(1, Relaxed) });
+        // The killed worker may have popped the job, so its lease must end before this test stops waiting.
+        Running::start(worker.lease(Duration::from_secs(15)), db.pool.clone())
+    };
+    let mut workers = vec![start(), start(), start()];
+    wait_for("the declarations", async || CALLS.load(Relaxed) >= 3).await;
+    sleep_until_run(&db).await;
+    // Killed at the full minute.
+    drop(workers.pop());
+    db.session.wait_for("SELECT count(*) > 0 FROM queen.dlq('tasks')").await;
+    db.session.wait_for("SELECT runs_left = 2 AND next_run_at > now() FROM queen.schedules").await;
+    db.session.wait_for("SELECT (payload::jsonb #> '{payload,n}')::int >= 3 FROM queen.timer").await;
+    for worker in workers {
+        worker.stop().await;
+    }
+    // If the test is slow or begins at a full minute, there are several jobs.
+    assert!(count_runs(&db).await >= 1);
+}
+
+#[tokio::test]
+async fn a_schedule_that_the_database_refuses_stops_the_worker() {
+    let db = Database::new().await;
+    // As with a server that does not know the time zone.
+    let refuse = "CREATE OR REPLACE FUNCTION queen.schedule(queue text, name text, cron text, payload jsonb,
+                      partition text DEFAULT 'Default', headers jsonb DEFAULT NULL, runs integer DEFAULT NULL,
+                      OUT status text, OUT next_run_at timestamptz)
+                  LANGUAGE plpgsql AS $$BEGIN RAISE invalid_parameter_value USING MESSAGE = 'unknown time zone'; END$$";
+    db.session.run(&format!("ALTER FUNCTION queen.schedule RENAME TO replaced; {refuse}")).await;
+    let worker = Worker::new().state(Log::default()).handle(log_job).cron("report", "@daily", || Task { n: 1 });
+    let error = worker.run_until(db.pool.clone(), tokio::time::sleep(Duration::from_secs(60))).await.unwrap_err();
+    let text = error.to_string();
+    assert!(text.starts_with("the schedule `report` is refused: ") && text.contains("unknown time zone"), "{text}");
+}
+
+#[tokio::test]
+async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
+    let cluster = queen_tests::shared_cluster();
+    cluster.create_login("cron_worker", &["queen_consumer", "queen_producer"]);
+    let (db, log) = (Database::new().await, Log::default());
+    let worker = || Worker::new().state(log.clone()).handle(log_job).cron("report", "0 0 29 2 *", || Task { n: 0 });
+    let pool = crate::support::connect(&format!("{} options='-c role=cron_worker'", db.url)).await;
+    // Without the role, and while another transaction changes the schedule.
+    for (n, pool) in [db.consumer_pool().await, pool.clone()].into_iter().enumerate() {
+        enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
+        db.session.run("BEGIN; SELECT queen.schedule('tasks', 'report', '@daily', '{}')").await;
+        let running = Running::start(worker(), pool);
+        wait_for("the job", async || log.len() > n).await;
+        running.stop().await;
+        db.session.run("ROLLBACK").await;
+    }
+    let running = Running::start(worker(), pool);
+    db.session.wait_for("SELECT count(*) = 1 FROM queen.schedules WHERE job_type = 'task' AND runs_left = 2").await;
+    running.stop().await;
+}
+
+/// Builds the old release, and waits for three full minutes, so it runs only with `QUEEN_LONG=1`.
+#[tokio::test]
+async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
+    if std::env::var("QUEEN_LONG").as_deref() != Ok("1") {
+        return;
+    }
+    let tests = env!("CARGO_MANIFEST_DIR");
+    assert!(Command::new(format!("{tests}/jobs/old_worker/build.sh")).status().unwrap().success());
+    let (db, cluster) = (database().await, queen_tests::shared_cluster());
+    let name = db.session.one("SELECT current_database()").await;
+    let url =
+        format!("postgres:///{name}?user=postgres&host={}&port={}", cluster.socket_dir().display(), cluster.port());
+    let program = format!("{tests}/../target/old-worker/target/debug/old-worker");
+    let mut old = Process(Command::new(program).arg(url).spawn().unwrap());
+    db.session.wait_for("SELECT count(*) = 2 FROM queen.timers").await;
+    let new = Worker::new().state(Log::default()).handle(log_job).cron("each minute", "* * * * *", || Task { n: 1 });
+    let new = Running::start(new, db.pool.clone());
+    for _ in 0..3 {
+        sleep_until_run(&db).await;
+        // Both have stored what was due, and have declared the next two runs.
+        let are_ahead = "SELECT (SELECT count(*) = 2 AND min(deliver_at) = s.next_run_at FROM queen.timers)
+                                AND runs_left = 2 AND next_run_at > now() + '1 s' FROM queen.schedules s";
+        db.session.wait_for(are_ahead).await;
+    }
+    assert!(old.0.try_wait().unwrap().is_none(), "the old worker still runs");
+    new.stop().await;
+    assert!(count_runs(&db).await >= 3);
+}
