@@ -13,7 +13,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from conftest import URL, running, value, wait_until_settled
+from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker
 
 ROOT = Path(__file__).parents[3]
@@ -51,6 +51,10 @@ async def test_example_functions_run(database: psycopg.Connection) -> None:
         names["ship_all"](database, [names["Address"]("Elm Street", "Bath")])
         await wait_until_settled(database, "parcels")
     assert value(database, "SELECT count(*) FROM queen.dlq('parcels')") == 0
+    schedules = "SELECT count(*) FROM queen.schedules WHERE name IN ('clean_up', 'weekly news')"
+    async with running(Worker(names["clean_up"], names["send"])):
+        await wait_for(lambda: value(database, schedules) == 2)
+    assert value(database, "SELECT queen.configure('newsletters') -> 'rateLimit'") == 14
 
 
 async def check_functions(database: psycopg.Connection, blocks: list[str]) -> dict[str, Any]:

@@ -162,6 +162,8 @@ def test_the_fastapi_project_works(copy: Callable[..., Project]) -> None:
         with httpx.Client(transport=httpx.HTTPTransport(uds=str(project.folder / "socket")), timeout=60) as client:
             response = client.post("http://localhost/customers", json={"email": "ada@example.com", "name": "Ada"})
         project.wait_for(lambda: "Welcome, Ada!" in project.log)
+        project.database.execute("SELECT queen.run_schedule('reports', 'count_customers')")
+        project.wait_for(lambda: "Customers: 1" in project.log)
     assert value(project.database, "SELECT credit FROM customer WHERE id = %s", response.json()) == 500
     project.check_defaults_of_commands("welcomes")
 
@@ -270,7 +272,7 @@ confirm.enqueue("secret")
 result = asyncio.run(second_attempt.aenqueue(datetime(2030, 1, 1), UUID(int=1), UUID(int=2), n=3))
 open("job_id", "w").write(result.id)
 for error, call in [
-    (InvalidTask, lambda: confirm.using(priority=1)),
+    (InvalidTask, lambda: confirm.using(priority=101)),
     (InvalidTask, lambda: confirm.using(queue_name="other")),
     (NotImplementedError, result.refresh),
     (NotImplementedError, lambda: confirm.get_result(result.id)),
@@ -309,3 +311,51 @@ def test_the_backend_follows_djangos_api(shop: Project) -> None:
     dead = value(shop.database, "SELECT array_agg(error_code ORDER BY error_code) FROM queen.dlq('default')")
     assert dead == ["decode_error"] * 2 + ["no_handler"] * 4
     assert value(shop.database, "SELECT count(*) FROM queen.timer") == 1
+
+
+REPORT_TASK = """
+@task(priority=-5, takes_context=True)
+def report(context, kind: str = "plain", *, pages: int = 1) -> None:
+    print("report", kind, pages)
+"""
+
+REPORT_OPTIONS = """
+TASKS["default"]["OPTIONS"] = {
+    "RATES": {"default": (100, 2)},
+    "CRON": {
+        "shop.tasks.report": "0 0 29 2 *",
+        "long": {"task": "shop.tasks.report", "cron": "0 0 29 2 *", "args": ["long"], "kwargs": {"pages": 9}},
+    },
+}
+"""
+
+REPORT_CALLS = """
+from django.db import connection
+from queen_jobs import job_state
+from shop.tasks import report
+
+report.enqueue("low")
+report.using(priority=0).enqueue("normal")
+assert job_state(connection, "default", report.using(priority=1).enqueue("urgent").id) == "waiting"
+"""
+
+
+def test_django_has_priorities_schedules_and_rates(shop: Project) -> None:
+    shop.append("shop/tasks.py", REPORT_TASK)
+    shop.append("config/settings.py", REPORT_OPTIONS)
+    shop.shell(REPORT_CALLS)
+    with shop.start("manage.py", "queen_worker", "--concurrency=1"):
+        shop.wait_until_settled()
+        for name in ("shop.tasks.report", "long"):
+            assert value(shop.database, "SELECT queen.run_schedule('default', %s)", name)
+            shop.wait_until_settled()
+    printed = [line.removeprefix("report ") for line in shop.log.splitlines() if line.startswith("report ")]
+    assert printed == ["urgent 1", "normal 1", "low 1", "plain 1", "long 9"]
+    assert value(shop.database, "SELECT queen.configure('default') -> 'rateLimit'") == 100
+    for entry, problem in [
+        ({"shop.tasks.gone": "@daily"}, '["CRON"]["shop.tasks.gone"]: Module "shop.tasks" does not define'),
+        ({"shop.tasks.confirm": "@daily"}, "missing a required argument: 'order_id'"),
+        ({"shop.tasks.report": "0 25 * * *"}, 'is refused: invalid cron expression "0 25 * * *"'),
+    ]:
+        shop.append("config/settings.py", f"TASKS['default']['OPTIONS']['CRON'] = {entry}")
+        assert problem in shop.run("manage.py", "queen_worker", status=1)

@@ -2,6 +2,7 @@ from uuid import UUID
 
 from pydantic import BaseModel
 from queen_jobs import current_job, job
+from sqlalchemy import func, select
 
 from .database import Customer, Session
 
@@ -19,3 +20,9 @@ async def welcome(customer_id: UUID, form: SignUp) -> None:
         customer.credit += 500
         await current_job().complete(session)
     print(f"Welcome, {form.name}!", flush=True)
+
+
+@job("reports", cron="0 6 * * * Europe/Berlin")
+async def count_customers() -> None:
+    async with Session() as session:
+        print(f"Customers: {await session.scalar(select(func.count(Customer.id)))}", flush=True)

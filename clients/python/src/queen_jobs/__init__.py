@@ -1,7 +1,7 @@
 """Background jobs in PostgreSQL: functions that you enqueue in your own transaction, on the message broker queen."""
 
 from .context import Context, LeaseLostError, current_job
-from .enqueue import cancel
+from .enqueue import cancel, job_state
 from .job import Job, job
 from .policy import Deferred, Fatal, JobError, Retry
 from .worker import Worker
@@ -18,4 +18,5 @@ __all__ = [
     "cancel",
     "current_job",
     "job",
+    "job_state",
 ]

@@ -13,6 +13,9 @@ RETRY_PAUSE = 1.0
 # beside the abandoned ones. The subquery runs before the rest of its statement.
 _LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', %(lock_timeout)s, true)) IS NOT NULL"
 
+# For statements that must not keep settlements and renewals waiting for their connection.
+_SHORT_LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', '100ms', true)) IS NOT NULL"
+
 _MESSAGE = """
 SELECT message_id, partition_id, "offset", transaction_id, lease_id, queue, payload_text, headers::text, failures,
        deferrals, delivery_attempt, (date_part('epoch', created_at) * 1000)::bigint,
@@ -43,6 +46,17 @@ SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases
 WAIT = "CALL queen.wait_any(%(queues)s::text[], %(group)s, %(milliseconds)s)"
 
 DECLARE = f"SELECT queen.declare_jobs(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
+
+CONFIGURE = f"SELECT queen.configure(%(queue)s, %(options)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
+
+SCHEDULE = f"""
+SELECT date_part('epoch', next_run_at - clock_timestamp())
+  FROM queen.schedule(%(queue)s, %(name)s, %(cron)s, %(content)s::jsonb -> 'body', %(partition)s,
+                      nullif(%(content)s::jsonb -> 'headers', 'null'), runs => 2)
+ WHERE {_SHORT_LOCK_TIMEOUT}"""
+
+REPORT = f"""
+SELECT queen.report_worker(%(name)s, %(group)s, %(queues)s::text[], %(details)s::jsonb) WHERE {_SHORT_LOCK_TIMEOUT}"""
 
 
 class Message(NamedTuple):

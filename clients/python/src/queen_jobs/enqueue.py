@@ -1,4 +1,4 @@
-"""Stores and cancels jobs on a connection of the library's user."""
+"""Stores, cancels and looks up jobs on a connection of the library's user."""
 
 import hashlib
 import json
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypedDict, 
 from uuid import UUID
 
 from .connections import AsyncConnection, Connection, driver_of
+from .cron import Schedule
 from .encode import encode
 from .policy import seconds
 
@@ -19,6 +20,11 @@ logger = logging.getLogger("queen_jobs")
 
 T = TypeVar("T")
 Cancelled: TypeAlias = Literal["cancelled", "running", "done", "unknown"]
+JobState: TypeAlias = Literal["scheduled", "waiting", "running", "done", "dead", "unknown"]
+Priority: TypeAlias = Literal["urgent", "normal", "low"]
+
+PARTITIONS: dict[Priority, str | None] = {"urgent": "__URGENT__", "normal": None, "low": "__LOW__"}
+"""The partitions that the broker reserves for priorities, in the order of delivery."""
 
 MAX_TIMER_KEY_BYTES = 512
 
@@ -39,6 +45,12 @@ SELECT to_json(queen.cancel(o.queue, o.id, o.consumer_group))::text
 $1
        AS text)::json) o (queue text, id uuid, consumer_group text)"""
 
+STATE = """
+SELECT to_json(queen.job_state(o.queue, o.id, o.consumer_group))::text
+  FROM json_to_record(CAST(
+$1
+       AS text)::json) o (queue text, id uuid, consumer_group text)"""
+
 
 class Options(TypedDict, total=False):
     """The options of `Job.with_options`, which explains them."""
@@ -46,6 +58,7 @@ class Options(TypedDict, total=False):
     after: timedelta | float | None
     at: datetime | None
     key: str | None
+    priority: Priority | None
     unique: str | None
     unique_until: Literal["settled", "started"] | None
     transaction_id: str | None
@@ -64,6 +77,9 @@ class Recorder(Protocol):
     def cancel(self, queue: str, job_id: UUID) -> Cancelled:
         """Do what `CANCEL` does."""
 
+    def state(self, queue: str, job_id: UUID) -> JobState:
+        """Do what `STATE` does."""
+
 
 recorders: list[Recorder] = []
 """The open blocks of `testing.capture`. They apply to all threads, because a test client has a thread of its own."""
@@ -77,6 +93,8 @@ def merge(earlier: Options, later: Options) -> Options:
         raise ValueError("a job can have only one of `after` and `at`")
     if later.get("unique_until") not in (None, "settled", "started"):
         raise ValueError('`unique_until` must be "settled" or "started"')
+    if later.get("priority") not in (None, *PARTITIONS):
+        raise ValueError(f'`priority` must be "urgent", "normal" or "low", but got {later.get("priority")!r}')
     try:
         float(seconds(later.get("after") or 0))
     except (TypeError, ValueError):
@@ -105,8 +123,35 @@ def _text(value: object) -> str | None:
     return None if value is None else value if isinstance(value, str) else str(value)
 
 
-def _push_arguments(queue: str, options: Options) -> dict[str, Any]:
-    after, at, key = options.get("after"), options.get("at"), _text(options.get("key"))
+def _partition(job: "Job[..., Any]") -> str | None:
+    key, reserved = _text(job.options.get("key")), PARTITIONS[job.options.get("priority") or job.priority]
+    if key is not None and reserved is not None:
+        raise ValueError('a job with a `key` cannot be urgent or low; leave out the key, or pass priority="normal"')
+    return reserved or key
+
+
+def _envelope(job: "Job[..., Any]") -> dict[str, str]:
+    correlation_id = job.options.get("correlation_id")
+    return {"job_type": job.name} | ({"correlation_id": str(correlation_id)} if correlation_id else {})
+
+
+def schedule(job: "Job[..., Any]", name: str, cron: str, payload: Mapping[str, Any]) -> Schedule:
+    """Return the schedule that enqueues a job with its options."""
+    if not all(isinstance(text, str) and text.strip() for text in (name, cron)):
+        raise ValueError('a schedule needs a name, and a cron expression such as "0 3 * * * Europe/Berlin"')
+    for option in ("after", "at", "deadline", "transaction_id", "unique", "unique_until"):
+        if job.options.get(option) is not None:
+            raise ValueError(f"the schedule `{name}` cannot have the option `{option}`")
+    content = {
+        "body": {**_envelope(job), "payload": payload},
+        "headers": dict(job.options.get("headers") or {}) or None,
+    }
+    partition = _partition(job)
+    return Schedule(job.queue, name, cron, "Default" if partition is None else partition, encode(content))
+
+
+def _push_arguments(queue: str, key: str | None, options: Options) -> dict[str, Any]:
+    after, at = options.get("after"), options.get("at")
     unique, transaction_id = _text(options.get("unique")), _text(options.get("transaction_id"))
     arguments = {"queue": queue, "partition": key, "transaction_id": transaction_id, "deliver_at": at}
     if unique is None:
@@ -128,17 +173,14 @@ def push(
     convert: Callable[[list[UUID]], T],
 ) -> T | Awaitable[T]:
     """Enqueue a job once for each payload, with one statement, and return the converted ids."""
-    driver, options = driver_of(connection), job.options
-    envelope = {"job_type": job.name}
-    if correlation_id := options.get("correlation_id"):
-        envelope["correlation_id"] = str(correlation_id)
+    driver, options, envelope = driver_of(connection), job.options, _envelope(job)
     headers = dict(options.get("headers") or {})
     if deadline := options.get("deadline"):
         headers["x-deadline"] = deadline.isoformat()
     content = {"bodies": [{**envelope, "payload": payload} for payload in payloads], "headers": headers or None}
     # A program's own function for JSON applies only to the content, and not if `convert` has to read the result.
     content_json = encode(content, None if job.convert else connection).strip()
-    argument = f"{encode(_push_arguments(job.queue, options))[:-1]},{content_json[1:]}"
+    argument = f"{encode(_push_arguments(job.queue, _partition(job), options))[:-1]},{content_json[1:]}"
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: convert(recorder.push(job, argument)))
@@ -176,3 +218,28 @@ def cancel(
         return result
 
     return driver.fetch(CANCEL, encode({"queue": queue, "id": checked_id, "consumer_group": group}), read)
+
+
+@overload
+def job_state(connection: Connection, queue: str, job_id: UUID | str, *, group: str | None = None) -> JobState: ...
+@overload
+def job_state(
+    connection: AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+) -> Awaitable[JobState]: ...
+def job_state(
+    connection: Connection | AsyncConnection, queue: str, job_id: UUID | str, *, group: str | None = None
+) -> JobState | Awaitable[JobState]:
+    """Return the state of the job with the id that `enqueue` has returned. Pass `group` if the workers have one.
+
+    It is `scheduled`, `waiting` (also between attempts), `running`, `done`, `dead`, or `unknown` (also if the job was
+    cancelled or deleted).
+    """
+    driver, checked_id = driver_of(connection), UUID(str(job_id))
+    if recorders:
+        recorder = recorders[-1]
+        return driver.answer(lambda: recorder.state(queue, checked_id))
+
+    def read(result: JobState) -> JobState:
+        return result
+
+    return driver.fetch(STATE, encode({"queue": queue, "id": checked_id, "consumer_group": group}), read)

@@ -5,13 +5,15 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from copy import copy
 from datetime import timedelta
-from typing import Any, Generic, ParamSpec, TypeVar, Unpack, overload
+from typing import Any, Generic, ParamSpec, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
 from .connections import AsyncConnection, Connection
 from .convert import Parameters
-from .enqueue import Options, merge, push
+from .cron import Schedule
+from .enqueue import Options, Priority, merge, push, schedule
 from .policy import Fatal, Retry, seconds
+from .rate import Rate, read_rate
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -53,6 +55,11 @@ class Job(Generic[P, R]):
         self.timeout = None if timeout is None else seconds(timeout)
         self.is_async = inspect.iscoroutinefunction(function)
         self.options: Options = {}
+        self.priority: Priority = "normal"
+        self.rates: dict[str, tuple[int, int]] = {}
+        """By queue, because a copy of the job can have another one."""
+        self.schedules: list[Schedule] = []
+        """All copies of the job share this list."""
         self._parameters = Parameters(function)
         kinds = {parameter.kind for parameter in self._parameters.signature.parameters.values()}
         if kinds - {inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY}:
@@ -88,6 +95,8 @@ class Job(Generic[P, R]):
 
         - `after`, `at`: run the job after this `timedelta` or number of seconds, or at this time.
         - `key`: put the job into the partition with this name, for example that of a customer.
+        - `priority`: `"urgent"` jobs start before all others of the queue, and `"low"` ones when no other can. Only
+          `"normal"` jobs can have a `key`. `unique` and `transaction_id` hold within a priority.
         - `unique`: store no job while one with the same text and `key` waits or runs, and return the id of that one.
           With `after` or `at`, replace the scheduled job instead.
         - `unique_until="started"`: while a unique job runs, another one can wait.
@@ -102,6 +111,14 @@ class Job(Generic[P, R]):
         changed.options = merge(self.options, options)
         changed.queue = options.get("queue") or self.queue
         return changed
+
+    def add_cron(self, name: str, cron: str, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Call the function with these arguments at the times of a cron expression, such as `0 3 * * * Europe/Berlin`.
+
+        Each worker that you create afterwards with this job keeps the schedule alive, and there is one job for each
+        time. The name is unique in the queue. Without a worker, the schedule ends after two more runs.
+        """
+        self.schedules.append(schedule(self, name, cron, self._parameters.signature.bind(*args, **kwargs).arguments))
 
     @overload
     def enqueue(self, connection: Connection, /, *args: P.args, **kwargs: P.kwargs) -> UUID: ...
@@ -140,6 +157,9 @@ def job(
     retry: Retry | None = None,
     timeout: timedelta | float | None = None,
     convert: bool | None = None,
+    priority: Priority = "normal",
+    rate: Rate | None = None,
+    cron: str | None = None,
 ) -> Callable[[Callable[P, R]], Job[P, R]]:
     """Turn a function into a job of this queue.
 
@@ -149,5 +169,21 @@ def job(
     - `timeout` is the longest time of an attempt, as `timedelta` or in seconds. Only async functions can have one.
     - `convert` says whether the worker converts and checks the arguments by their annotations. By default, the worker
       decides: the commands do, and `Worker` does not.
+    - `priority` applies unless `with_options` sets another one.
+    - `rate=(14, 1)` starts at most 14 jobs of the queue in any second. See `rates` of `Worker`.
+    - `cron` is a schedule with the job's name. For a function with parameters, use `Job.add_cron`.
     """
-    return lambda function: Job(function, queue, name or function.__name__, retry or Retry(), timeout, convert)
+    merge({}, {"priority": priority})
+    rates = {} if rate is None else {queue: read_rate(rate)}
+
+    def decorate(function: Callable[P, R]) -> Job[P, R]:
+        made = Job(function, queue, name or function.__name__, retry or Retry(), timeout, convert)
+        made.priority, made.rates = priority or "normal", rates
+        if cron is not None:
+            try:
+                cast("Job[..., R]", made).add_cron(made.name, cron)
+            except TypeError as error:
+                raise TypeError(f"the job `{made.name}` needs arguments, so use add_cron instead: {error}") from None
+        return made
+
+    return decorate

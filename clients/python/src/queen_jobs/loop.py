@@ -1,7 +1,7 @@
 """The loop of a worker. It takes as many jobs as can start at once, and runs each in a task of its own.
 
-Whichever way the task ends, the job gets one settlement, unless the worker has lost its lease. The modules `settler`
-and `leases` have the other tasks of the worker.
+Whichever way the task ends, the job gets one settlement, unless the worker has lost its lease. The modules `settler`,
+`leases`, `cron` and `presence` have the other tasks of the worker.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ import logging
 import signal
 import threading
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -22,6 +22,7 @@ import psycopg
 
 from .call import unwrap
 from .context import Context, current, read_job
+from .cron import Schedule
 from .database import RETRY_PAUSE, TAKE, TAKE_ONE_BY_ONE, WAIT, Message
 from .leases import Held, Leases
 from .policy import (
@@ -36,6 +37,7 @@ from .policy import (
     settle,
     undecodable,
 )
+from .presence import Reporter
 from .settler import Settler
 from .turns import Turns
 from .worker_connection import WorkerConnection, is_lasting
@@ -80,6 +82,7 @@ class Loop:
         self.leases = Leases(self.settling, worker.lease)
         self.changed = self.leases.changed
         self.settler = Settler(self.leases, worker.group)
+        self.reporter = Reporter(worker, self.leases)
         self.turns = Turns(worker.queues, worker.ranked_queues, worker.concurrency)
         self.paused: dict[str, float] = {}
         """The queues whose last pop has failed, and when to ask them again."""
@@ -95,16 +98,19 @@ class Loop:
         where completing a job also completes the earlier jobs of its lease. It is also needed once a function has
         completed its job, because the transaction of such a function makes the other messages of its lease wait."""
 
-    async def run(self, stop: Awaitable[object]) -> None:
-        """Run jobs until `stop` is done."""
+    async def run(self, stop: Awaitable[object], schedules: Mapping[Schedule, float]) -> None:
+        """Run jobs until `stop` is done. Each schedule has the pause until it must be declared again."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 self.taker = tasks.create_task(self.take_jobs())
                 self.keepers = [
                     tasks.create_task(keep()) for keep in (self.settler.run, self.leases.renew, self.leases.watch_clock)
                 ]
+                self.keepers.append(tasks.create_task(self.reporter.run()))
+                self.keepers += [tasks.create_task(one.keep(self.settling, pause)) for one, pause in schedules.items()]
                 await stop
                 await self.end(self.worker.grace)
+                await self.reporter.stop()
                 await self.close()
         except BaseException:
             # The caller has cancelled the worker, or `stop` has failed.

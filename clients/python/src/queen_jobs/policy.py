@@ -95,7 +95,7 @@ class Settlement:
     dead: tuple[str, str] | None = None
     """The failure class and the error code of a dead letter."""
     traceback: str | None = None
-    """Where the last attempt of a dead letter has failed."""
+    """Where the attempt has failed."""
 
     def log_entry(self) -> tuple[int, str]:
         """Return the level and the text for the log."""
@@ -184,7 +184,7 @@ def settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:
         # An exception class of the user can lack a text or, without a call of `JobError.__init__`, the pause. A `Retry`
         # can overflow.
         settlement = _settle(problem, attempt, Retry(attempts=retry.attempts))
-    return replace(settlement, traceback=_traceback(error)) if settlement.dead else settlement
+    return replace(settlement, traceback=_traceback(error)) if settlement.status == "failed" else settlement
 
 
 def _settle(error: BaseException, attempt: int, retry: Retry) -> Settlement:

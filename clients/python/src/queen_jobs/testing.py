@@ -13,7 +13,7 @@ from uuid import UUID, uuid4
 
 from .connections import Driver
 from .context import Context, current
-from .enqueue import Cancelled, recorders
+from .enqueue import PARTITIONS, Cancelled, JobState, Priority, recorders
 from .job import Job
 
 MAX_FOLLOWING_JOBS = 10_000
@@ -37,6 +37,7 @@ class CapturedJob:
     job: Job[..., Any] = field(repr=False)
     _unique: tuple[str, ...] | None = field(repr=False)
     """What another job must have to be the same."""
+    priority: Priority = "normal"
 
     @property
     def is_scheduled(self) -> bool:
@@ -60,14 +61,14 @@ class Jobs(list[CapturedJob]):
 
     def __init__(self, *, convert: bool) -> None:
         self._convert = convert
-        self._done: set[UUID] = set()
+        self._started: dict[tuple[str, UUID], JobState] = {}
         self._transaction_ids: dict[tuple[str, ...], UUID] = {}
 
     def run(self, *, scheduled: bool = False) -> int:
-        """Run the jobs in this thread, and those that they enqueue. Return how many have run.
+        """Run the jobs in this thread, and those that they enqueue, by priority. Return how many have run.
 
-        A job's exception is raised, and the job is not tried again. Jobs for later stay in the list. With `scheduled`,
-        those run too that are in the list now.
+        A job's exception is raised, and the job is dead. Jobs for later stay in the list. With `scheduled`, those
+        run too that are in the list now.
         """
         count = 0
         for captured in self._take(scheduled=scheduled):
@@ -90,10 +91,15 @@ class Jobs(list[CapturedJob]):
     def _take(self, *, scheduled: bool) -> Iterator[CapturedJob]:
         early = {captured.id for captured in self} if scheduled else set()
         for _ in range(len(self) + MAX_FOLLOWING_JOBS + 1):
-            index = next((n for n, job in enumerate(self) if job.id in early or not job.is_scheduled), None)
+            due = (
+                n
+                for priority in PARTITIONS
+                for n, job in enumerate(self)
+                if job.priority == priority and (job.id in early or not job.is_scheduled)
+            )
+            index = next(due, None)
             if index is None:
                 return
-            self._done.add(self[index].id)
             yield self.pop(index)
         raise RuntimeError(f"the jobs have enqueued more than {MAX_FOLLOWING_JOBS} others, and may never end")
 
@@ -111,8 +117,14 @@ class Jobs(list[CapturedJob]):
             headers=captured.headers,
         )
         token = current.set(context)
+        key = (captured.queue, captured.id)
+        self._started[key] = "running"
         try:
             yield job.function(**job.arguments(payload, convert=self._convert))
+            self._started[key] = "done"
+        except BaseException:
+            self._started[key] = "dead"
+            raise
         finally:
             current.reset(token)
 
@@ -134,11 +146,13 @@ class Jobs(list[CapturedJob]):
                 return waiting[0]
         elif call["transaction_id"] and self._transaction_ids.setdefault(transaction_id, job_id) != job_id:
             return self._transaction_ids[transaction_id]
+        priority = job.options.get("priority") or job.priority
         captured = CapturedJob(
             name=job.name,
             payload=body["payload"],
             queue=call["queue"],
-            key=call["partition"],
+            key=call["partition"] if priority == "normal" else None,
+            priority=priority,
             after=None if call["delay"] is None else timedelta(seconds=call["delay"]),
             at=call["deliver_at"] and datetime.fromisoformat(call["deliver_at"]),
             headers=call["headers"] or {},
@@ -156,7 +170,14 @@ class Jobs(list[CapturedJob]):
             if (captured.queue, captured.id) == (queue, job_id):
                 del self[index]
                 return "cancelled"
-        return "done" if job_id in self._done else "unknown"
+        return "done" if (queue, job_id) in self._started else "unknown"
+
+    def state(self, queue: str, job_id: UUID) -> JobState:
+        """Return the state of a job. `queen_jobs.job_state` calls this."""
+        for captured in self:
+            if (captured.queue, captured.id) == (queue, job_id):
+                return "scheduled" if captured.is_scheduled else "waiting"
+        return self._started.get((queue, job_id), "unknown")
 
 
 def _ordered_like_jsonb(members: list[tuple[str, Any]]) -> dict[str, Any]:

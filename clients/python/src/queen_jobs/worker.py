@@ -3,21 +3,24 @@
 import asyncio
 import json
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, LiteralString, Protocol
 
 import psycopg
 from psycopg import errors
 
 from .call import Around
 from .context import Context
-from .database import DECLARE, RETRY_PAUSE
+from .cron import Schedule
+from .database import CONFIGURE, DECLARE, RETRY_PAUSE
 from .job import Job
 from .loop import Loop, logger
 from .policy import MAX_PAUSE, seconds
 from .process import run_until_signal
+from .rate import Rate, combine
 from .worker_connection import DeadlineError, WorkerConnection
 
 MAX_LEASE = 604_800
@@ -71,10 +74,13 @@ class Worker:
     - `ordered`: the jobs of an ordered partition run one after the other, also through retries. The worker leaves the
       queue option `parallel` as it is.
     - `keep_finished`: the queues delete finished jobs after this time. It is stored with the queues.
+    - `rates`: `{"ses": (14, 1)}` starts at most 14 jobs of that queue in any second, over all workers of the group.
+      Retries count, too. It wins over `@job(rate=…)`. The limit is stored with the queue, until a worker sets 0 jobs.
     - `around`: returns a context manager that the worker enters around each job, in the job's own thread or task. For
       an async job, it may be an async one.
     - `convert`: convert the arguments of all jobs by their annotations.
     - `lookup`: finds the jobs by name, instead of a list of jobs.
+    - `schedules`: the schedules of the jobs that `lookup` finds.
     - `command_defaults`: new queues get no copies of dead letters, and keep finished jobs for 7 days.
     """
 
@@ -91,9 +97,11 @@ class Worker:
         on_dead_letter: Callable[[Context, str], object] | None = None,
         ordered: bool = False,
         keep_finished: float | timedelta | None = None,
+        rates: Mapping[str, Rate] | None = None,
         around: Around | None = None,
         convert: bool = False,
         lookup: JobLookup | None = None,
+        schedules: Sequence[Schedule] = (),
         command_defaults: bool = False,
     ) -> None:
         self.jobs = {job.name: job for job in jobs}
@@ -110,6 +118,13 @@ class Worker:
         self.queues = list(dict.fromkeys([*self.ranked_queues, *sorted(others)]))
         if not self.queues:
             raise ValueError("a worker needs at least one queue")
+        if unserved := set(rates or ()).difference(self.queues):
+            raise ValueError(f"the worker has a rate for the queue `{min(unserved)}`, but does not serve it")
+        self.rates = combine((job.rates for job in jobs), rates or {})
+        self.schedules = [*schedules, *(schedule for job in jobs for schedule in job.schedules)]
+        for (queue, name), count in Counter((one.queue, one.name) for one in self.schedules).items():
+            if count > 1:
+                raise ValueError(f"the queue `{queue}` has two schedules with the name `{name}`")
         self.concurrency, self.group, self.ordered = concurrency, group, ordered
         self.lease, self.grace = math.ceil(seconds(lease)), seconds(grace)
         self.unknown_jobs_wait = seconds(unknown_jobs_wait)
@@ -147,18 +162,28 @@ class Worker:
             self.concurrency,
             f": {', '.join(self.jobs)}" if self.jobs else "",
         )
-        declared = asyncio.create_task(self._declare_at_start(database))
+        declared = asyncio.create_task(self._start(database))
         try:
             await asyncio.wait([declared, stopped], return_when=asyncio.FIRST_COMPLETED)
             # A worker that is stopped at once still reports its errors, unless the database hangs.
             await asyncio.wait([declared], timeout=2)
             if declared.done():
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
-                await Loop(self, database, ordered=ordered, has_own_leases=not declared.result()).run(stopped)
+                has_checked_queues, pauses = declared.result()
+                await Loop(self, database, ordered=ordered, has_own_leases=not has_checked_queues).run(stopped, pauses)
         finally:
             stopped.cancel()
             declared.cancel()
             await asyncio.wait([declared], timeout=1)
+
+    async def _start(self, database: str) -> tuple[bool, dict[Schedule, float]]:
+        """Return whether the login may declare the queues, and the pauses until the schedules are declared again."""
+        has_checked_queues = await self._declare_at_start(database)
+        connection = WorkerConnection(database, self.lease)
+        try:
+            return has_checked_queues, {one: await _start_schedule(connection, one) for one in self.schedules}
+        finally:
+            await connection.close()
 
     async def _declare_at_start(self, database: str) -> bool:
         """Return whether the login may declare the queues."""
@@ -169,8 +194,8 @@ class Worker:
             except errors.InsufficientPrivilege:
                 logger.warning(
                     "without the role queen_admin, the worker cannot set up or check its queues (%s). It takes each "
-                    "job with a lease of its own, so ordered partitions keep their order. Deadlines and the limit of "
-                    "deliveries apply only if Worker.declare has set up the queues",
+                    "job with a lease of its own, so ordered partitions keep their order. Deadlines, rate limits and "
+                    "the limit of deliveries apply only if Worker.declare has set up the queues",
                     ", ".join(self.queues),
                 )
                 return False
@@ -187,13 +212,17 @@ class Worker:
         connection, ordered = WorkerConnection(database, self.lease), set()
         try:
             for queue in self.queues:
-                result = await self._declare_queue(connection, queue)
+                settings = json.dumps(self._settings(queue))
+                result = await _set_up(connection, DECLARE, queue=queue, group=self.group, settings=settings)
                 if result["mode"] == "refused":
                     raise ValueError(result["notes"][0])
                 if result["mode"] == "ordered":
                     ordered.add(queue)
                 for note in result["notes"]:
                     logger.warning("%s", note)
+                if rate := self.rates.get(queue):
+                    options = json.dumps({"rateLimit": rate[0], "ratePeriodSeconds": rate[1]})
+                    await _set_up(connection, CONFIGURE, queue=queue, options=options)
         except psycopg.ProgrammingError as error:
             if isinstance(error, errors.InvalidSchemaName):
                 error.add_note("Add queen to this database: CREATE EXTENSION queen")
@@ -203,15 +232,6 @@ class Worker:
         finally:
             await connection.close()
         self._ordered_queues = ordered
-
-    async def _declare_queue(self, connection: WorkerConnection, queue: str) -> Any:
-        arguments = {"queue": queue, "group": self.group, "settings": json.dumps(self._settings(queue))}
-        while True:
-            try:
-                [(result,)] = await connection.fetch(DECLARE, arguments)
-                return json.loads(result)
-            except errors.LockNotAvailable:
-                logger.warning("waiting for a transaction that has locked the queue `%s`", queue)
 
     def _settings(self, queue: str) -> dict[str, object]:
         """Return the argument of `queen.declare_jobs`."""
@@ -223,3 +243,27 @@ class Worker:
         if self.keep_finished is not None:
             settings["setKeepSeconds"] = self.keep_finished
         return settings
+
+
+async def _set_up(connection: WorkerConnection, sql: LiteralString, **arguments: str) -> Any:
+    """Run a statement that changes a queue, and return its JSON."""
+    while True:
+        try:
+            [(result,)] = await connection.fetch(sql, arguments)
+            return json.loads(result)
+        except errors.LockNotAvailable:
+            logger.warning("waiting for a transaction that has locked the queue `%s`", arguments["queue"])
+
+
+async def _start_schedule(connection: WorkerConnection, schedule: Schedule) -> float:
+    """Declare a schedule for the first time, and return the pause until the next time."""
+    try:
+        return await schedule.declare(connection)
+    except (errors.LockNotAvailable, *PASSING_AT_START):
+        # Jobs need not wait for this.
+        return RETRY_PAUSE
+    except errors.InvalidParameterValue as error:
+        raise ValueError(f"the schedule `{schedule.name}` is refused: {error.diag.message_primary}") from None
+    except errors.InsufficientPrivilege as error:
+        error.add_note(f"The schedule `{schedule.name}` needs the role queen_producer.")
+        raise

@@ -12,10 +12,11 @@ from django.utils import timezone
 from ..encode import encode
 from ..job import is_generator
 from ..policy import Retry
+from ..rate import read_rate
 from . import api
 from .task_job import TaskJob, task_result
 
-_OPTIONS = ("CONVERT", "DATABASE", "RETRY")
+_OPTIONS = ("CONVERT", "CRON", "DATABASE", "RATES", "RETRY")
 
 
 class Backend(api.BaseTaskBackend):
@@ -24,10 +25,15 @@ class Backend(api.BaseTaskBackend):
     - `DATABASE`: the alias in `DATABASES`.
     - `RETRY`: the arguments of `Retry`, for example `{"attempts": 3}`.
     - `CONVERT`: false if the worker must not convert and check arguments by their annotations.
+    - `CRON`: cron expressions by the path of a task, or by any name a dict with `cron`, `task`, `args` and `kwargs`.
+    - `RATES`: `rates` of `Worker`, for example `{"default": (14, 1)}`.
+
+    `get_result` is not supported, because Django's result has the arguments, the errors and the return value.
     """
 
     supports_defer = True
     supports_async_task = True
+    supports_priority = True
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
@@ -42,9 +48,19 @@ class Backend(api.BaseTaskBackend):
             self.retry = Retry(**self.options.get("RETRY", {}))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f'{where}["RETRY"] must be a dict of arguments of Retry: {error}') from None
+        self.cron: Mapping[str, Any] = self.options.get("CRON", {})
+        rates = self.options.get("RATES", {})
+        if not isinstance(self.cron, Mapping) or not isinstance(rates, Mapping):
+            raise ImproperlyConfigured(f"CRON and RATES in {where} must be dicts")
+        if self.queues and (unknown := rates.keys() - self.queues):
+            raise ImproperlyConfigured(f'{where}["RATES"] names the queue `{min(unknown)}`, which is not in QUEUES')
+        try:
+            self.rates = {queue: read_rate(rate) for queue, rate in rates.items()}
+        except ValueError as error:
+            raise ImproperlyConfigured(f'{where}["RATES"]: {error}') from None
 
     def validate_task(self, task: Any) -> None:
-        """Refuse what Django refuses for this backend, such as a priority, and generators."""
+        """Refuse what Django refuses for this backend, and generators."""
         super().validate_task(task)
         if is_generator(task.func):
             raise api.InvalidTask("Task function contains `yield`, so a call would not run it.")

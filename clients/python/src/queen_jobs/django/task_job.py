@@ -34,6 +34,8 @@ class TaskJob(Job[..., Any]):
         run = self._start_async if inspect.iscoroutinefunction(task.func) else self._run
         super().__init__(run, task.queue_name, task.module_path, retry, None, convert)
         self.is_async = inspect.iscoroutinefunction(task.func)
+        priority = task.priority
+        self.priority = "urgent" if priority > 0 else "low" if priority < 0 else "normal"
         self._task, self._task_parameters = task, Parameters(task.func)
 
     def bind(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> inspect.BoundArguments:

@@ -13,8 +13,10 @@ from django.utils.module_loading import autodiscover_modules
 
 from ....command import EXIT_TIME, serve
 from ....job import Job
+from ....rate import combine
 from ....worker import Worker
 from ...backend import backends
+from ...cron import schedules
 from ...database import around_job, connection_string
 from ...lookup import Lookup
 
@@ -53,6 +55,7 @@ class Command(BaseCommand):
         if not queues:
             raise CommandError("QUEUES of the backend is empty, so name the queues with --queue")
         try:
+            rates = combine((job.rates for job in jobs), backend.rates)
             worker = Worker(
                 lookup=Lookup(jobs, queues, backend),
                 queues=options["queue"],
@@ -60,6 +63,8 @@ class Command(BaseCommand):
                 lease=options["lease"],
                 grace=options["grace"],
                 keep_finished=options["keep_finished"],
+                rates={queue: rate for queue, rate in rates.items() if queue in queues},
+                schedules=[*schedules(backend), *(schedule for job in jobs for schedule in job.schedules)],
                 around=around_job,
                 convert=backend.convert,
                 command_defaults=True,

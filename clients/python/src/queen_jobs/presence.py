@@ -1,0 +1,73 @@
+"""Tells the broker that a worker is alive, and which leases it holds."""
+
+import asyncio
+import itertools
+import json
+import logging
+import os
+import socket
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import psycopg
+
+from .database import REPORT
+from .leases import Leases
+
+if TYPE_CHECKING:
+    from .worker import Worker
+
+logger = logging.getLogger("queen_jobs")
+
+LIBRARY = "python 0.2.0"
+
+PERIOD = 10.0
+"""The time between two reports, in seconds."""
+
+LAST_REPORT_TIME = 2.0
+"""How long a stopping worker waits for its last report, in seconds."""
+
+_numbers: dict[int, "itertools.count[int]"] = {}
+"""Counts the workers by process id, so that a forked process begins anew."""
+
+
+class Reporter:
+    """One task makes all reports, so that none can overtake the last one."""
+
+    def __init__(self, worker: "Worker", leases: Leases) -> None:
+        number = next(_numbers.setdefault(os.getpid(), itertools.count(1)))
+        self._name = f"{socket.gethostname()} {os.getpid()}{f'/{number}' if number > 1 else ''}"
+        self._worker, self._leases = worker, leases
+        self._is_stopped, self._is_done = asyncio.Event(), asyncio.Event()
+        self._has_warned = False
+
+    async def run(self) -> None:
+        """Report until `stop` is called."""
+        while not self._is_stopped.is_set():
+            await self._report(is_stopped=False)
+            await _wait(self._is_stopped, PERIOD)
+        await self._report(is_stopped=True)
+        self._is_done.set()
+
+    async def stop(self) -> None:
+        """Report that the worker has stopped."""
+        self._is_stopped.set()
+        await _wait(self._is_done, LAST_REPORT_TIME)
+
+    async def _report(self, *, is_stopped: bool) -> None:
+        worker = self._worker
+        leases = list({str(held.message.lease_id) for held in self._leases.held.values()})
+        details = {"library": LIBRARY, "concurrency": worker.concurrency, "leases": leases, "stopped": is_stopped}
+        arguments = {"name": self._name, "group": worker.group, "queues": worker.queues, "details": json.dumps(details)}
+        try:
+            await self._leases.connection.fetch(REPORT, arguments)
+        except psycopg.Error as error:
+            if not self._has_warned:
+                logger.warning("cannot report this worker, so the console may not list it: %s", error)
+            self._has_warned = True
+
+
+async def _wait(event: asyncio.Event, limit: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(limit):
+            await event.wait()
