@@ -73,9 +73,8 @@ async fn a_schedule_that_the_database_refuses_stops_the_worker() {
 
 #[tokio::test]
 async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
-    let cluster = queen_tests::shared_cluster();
-    cluster.create_login("cron_worker", &["queen_consumer", "queen_producer"]);
     let (db, log) = (Database::new().await, Log::default());
+    queen_tests::shared_cluster().create_login("cron_worker", &["queen_consumer", "queen_producer"]);
     let worker = || Worker::new().state(log.clone()).handle(log_job).cron("report", "0 0 29 2 *", || Task { n: 0 });
     let pool = crate::support::connect(&format!("{} options='-c role=cron_worker'", db.url)).await;
     // Without the role, and while another transaction changes the schedule.

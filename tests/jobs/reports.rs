@@ -36,9 +36,9 @@ async fn an_attempt_that_is_retried_reports_its_job_and_the_causes_of_its_error(
     enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
     let handler = move |_: Task| async move { Err(JobError::retry_after(HOUR, error())) };
     let worker = Running::start(Worker::new().handle(handler), db.pool.clone());
-    db.session.wait_for("SELECT count(*) = 1 FROM queen.failed_attempt").await;
+    db.session.wait_for("SELECT count(*) = 1 FROM queen.jobs('retrying')").await;
     worker.stop().await;
-    let failure = db.session.one("SELECT concat_ws('|', job, error, traceback) FROM queen.failed_attempt").await;
+    let failure = db.session.one("SELECT concat_ws('|', job_type, error, traceback) FROM queen.jobs('retrying')").await;
     assert_eq!(failure, format!("task|{0}|{0}\ncaused by: the disk is gone", error()));
 }
 
@@ -48,15 +48,15 @@ async fn a_worker_reports_its_start_and_its_stop() {
         let db = Database::new().await;
         let worker = Worker::new().state(Log::default()).handle(log_job).queue("first").group("g").concurrency(3);
         let worker = Running::start(worker, driver.connect(&db.url).await);
-        db.session.wait_for("SELECT count(*) = 1 FROM queen.worker_report WHERE NOT is_stopped").await;
+        db.session.wait_for("SELECT count(*) = 1 FROM queen.workers WHERE state <> 'stopped'").await;
         worker.stop().await;
-        db.session.wait_for("SELECT bool_and(is_stopped) FROM queen.worker_report").await;
+        db.session.wait_for("SELECT bool_and(state = 'stopped') FROM queen.workers").await;
         let report = format!(
             "SELECT concat_ws('|', name ~ '^[^ ]+ {}(/[0-9]+)?$', consumer_group, queues, library, concurrency)
-               FROM queen.worker_report",
+               FROM queen.workers",
             std::process::id()
         );
-        assert_eq!(db.session.one(&report).await, format!("t|g|first\ntasks|rust {}|3", env!("CARGO_PKG_VERSION")));
+        assert_eq!(db.session.one(&report).await, format!("t|g|{{first,tasks}}|rust {}|3", env!("CARGO_PKG_VERSION")));
     }
 }
 

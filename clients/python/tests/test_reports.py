@@ -14,7 +14,7 @@ from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Fatal, Retry, Worker, cancel, current_job, job, job_state
 from queen_jobs.testing import capture
 
-WORKERS = "FROM queen.worker_report WHERE queues = %s"
+WORKERS = "FROM queen.workers WHERE queues = ARRAY[%s::text]"
 
 
 async def test_a_producer_sees_each_state_of_a_job(database: psycopg.Connection, queue: str) -> None:
@@ -57,10 +57,10 @@ async def test_an_attempt_that_is_retried_reports_its_error(database: psycopg.Co
         raise KeyError("rate")
 
     invoice.enqueue(database)
-    failure = "SELECT ARRAY[job, error, traceback] FROM queen.failed_attempt WHERE job = 'invoice'"
+    failure = "SELECT ARRAY[job_type, error, traceback] FROM queen.jobs('retrying', %s)"
     async with running(Worker(invoice)):
-        await wait_for(lambda: value(database, failure))
-    name, error, traceback = value(database, failure)
+        await wait_for(lambda: value(database, failure, queue))
+    name, error, traceback = value(database, failure, queue)
     assert (name, error) == ("invoice", "KeyError: 'rate'")
     assert 'raise KeyError("rate")' in traceback
 
@@ -81,8 +81,8 @@ async def test_workers_report_their_leases_and_their_stop(
     async with running(Worker(task, concurrency=3)), running(Worker(task, concurrency=3)):
         await wait_for(lambda: value(database, f"SELECT count(*) = 2 AND sum(running) = 1 {WORKERS}", queue))
         may_end.set()
-    rows = database.execute(f"SELECT name, library, concurrency, running, is_stopped {WORKERS} ORDER BY 1", [queue])
-    name, rest = f"{socket.gethostname()} {os.getpid()}", (f"python {version('queen-jobs')}", 3, 0, True)
+    rows = database.execute(f"SELECT name, library, concurrency, running, state {WORKERS} ORDER BY 1", [queue])
+    name, rest = f"{socket.gethostname()} {os.getpid()}", (f"python {version('queen-jobs')}", 3, 0, "stopped")
     assert rows.fetchall() == [(name, *rest), (f"{name}/2", *rest)]
 
 
