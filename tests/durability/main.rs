@@ -13,6 +13,7 @@ mod lifecycle;
 mod other_libraries;
 mod replay;
 mod restore;
+mod schedules;
 mod standby;
 mod subscriber;
 mod timers;

@@ -162,6 +162,14 @@ async fn every_operation_has_a_successful_response_as_documented() {
     tour.post("transaction", json!({ "operations": [push] })).await;
     let timer = json!({ "op": "schedule", "queue": queue, "timerKey": "k", "delayMs": 3_600_000, "txn": "t", "payload": "MQ==" });
     tour.post("applyTimers", json!({ "operations": [timer] })).await;
+    tour.values["name"] = json!("nightly");
+    tour.values["queue"] = json!("reports");
+    tour.post("declareSchedule", json!({ "cron": "0 0 29 2 *", "payload": 1 })).await;
+    tour.values["messageId"] = tour.run("runSchedule").await["messageId"].clone();
+    for id in ["listSchedules", "getJobState", "removeSchedule"] {
+        tour.run(id).await;
+    }
+    tour.values["queue"] = json!(queue);
 
     let record = tour.dead_letter().await;
     let (partition, transaction) = (&record["partitionId"], &record["transactionId"]);

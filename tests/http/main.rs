@@ -40,6 +40,7 @@ mod raw;
 mod redaction;
 mod released_buffers;
 mod requests;
+mod schedules;
 mod session_defaults;
 mod settings;
 mod shutdown;

@@ -15,6 +15,7 @@ mod partitions;
 mod poison;
 mod queues;
 mod read;
+mod schedules;
 mod snapshot;
 mod statements;
 mod support;

@@ -33,6 +33,7 @@ mod parallel;
 mod pause;
 mod prepared;
 mod random_consumers;
+mod schedules;
 mod shared_append;
 mod table_commands;
 mod timers;

@@ -7,6 +7,7 @@ mod jobs;
 mod limits;
 mod reference;
 mod rules;
+mod schedules;
 mod unusual;
 mod upgrade;
 

@@ -59,7 +59,7 @@ const ADMIN_DELETES: [&str; 4] =
     ["/api/v1/consumer-groups", "/api/v1/resources/queues", "/api/v1/dlq", "/api/v1/messages"];
 
 /// The method `GET` needs only [`Level::ReadOnly`] for the paths in this list, and for all paths below them.
-const READ_ONLY_GETS: [&str; 13] = [
+const READ_ONLY_GETS: [&str; 15] = [
     "/status",
     "/api/v1/status",
     "/api/v1/analytics",
@@ -72,6 +72,8 @@ const READ_ONLY_GETS: [&str; 13] = [
     "/api/v1/traces",
     "/api/v1/kv",
     "/api/v1/timers",
+    "/api/v1/schedules",
+    "/api/v1/job-state",
     "/api/v1/ephemeral/queues",
 ];
 

@@ -12,6 +12,7 @@ mod dead_letters;
 mod dlq;
 mod health;
 mod inputs;
+mod job_state;
 mod jobs;
 mod lease;
 mod live_status;
@@ -23,6 +24,7 @@ mod pop;
 mod push;
 mod replay_plans;
 mod resources;
+mod schedules;
 mod status;
 mod system;
 mod timers;
@@ -38,7 +40,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::response::Redirect;
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 
 /// The OpenAPI document, which is written by hand. Tests compare the OpenAPI document with the sidecar's routes.
 const OPENAPI: &str = queen_openapi::DOCUMENT;
@@ -72,6 +74,10 @@ fn messaging() -> Router<Shared> {
         .route("/api/v1/timers/{queue}", get(timers::list_or_count))
         // `timerKey` is a wildcard parameter, because the key that identifies a scheduled message can contain slashes.
         .route("/api/v1/timers/{queue}/{*timerKey}", get(timers::find).delete(timers::cancel))
+        .route("/api/v1/schedules", get(schedules::list))
+        .route("/api/v1/schedules/{queue}/{name}", put(schedules::declare).delete(schedules::remove))
+        .route("/api/v1/schedules/{queue}/{name}/run", post(schedules::run))
+        .route("/api/v1/job-state/{queue}/{messageId}", get(job_state::state))
         .route("/api/v1/traces", post(traces::record))
         .route("/api/v1/traces/names", get(traces::names))
         .route("/api/v1/traces/by-name/{traceName}", get(traces::by_name))

@@ -1,0 +1,56 @@
+//! Sessions that declare and run the same schedules at once.
+
+use queen_tests::session::Session;
+use queen_tests::shared_cluster;
+
+const MAKE_DUE: &str = "UPDATE queen.timer SET next_run_at = '2026-01-01Z', deliver_at = now(), due_at = now()";
+
+async fn sessions() -> [Session; 3] {
+    let cluster = shared_cluster();
+    let db = cluster.fresh_database().await;
+    [Session::open(cluster, &db).await, Session::open(cluster, &db).await, Session::open(cluster, &db).await]
+}
+
+fn declare(name: &str) -> String {
+    format!("SELECT status FROM queen.schedule('q', '{name}', '0 0 29 2 *', '1', runs => 2)")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_declare_the_same_schedules_in_any_order() {
+    let [a, b, observer] = sessions().await;
+    assert_eq!(a.one(&format!("BEGIN; {}", declare("one"))).await, "created");
+    let (second, waits) = b.start_and_watch(&observer, &format!("{}; {}", declare("two"), declare("one"))).await;
+    assert!(waits);
+    assert_eq!(a.one(&declare("two")).await, "created");
+    a.run("COMMIT").await;
+    assert!(second.result().await.iter().all(|row| row[0].as_deref() == Some("unchanged")));
+    assert_eq!(a.number("SELECT count(*) FROM queen.schedules").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unchanged_declaration_neither_waits_nor_delays_a_run() {
+    let [a, b, c] = sessions().await;
+    a.run(&format!("{}; {MAKE_DUE}", declare("one"))).await;
+    a.run(&format!("BEGIN; {}", declare("two"))).await;
+    assert_eq!(b.one(&format!("BEGIN; {}", declare("one"))).await, "unchanged");
+    c.run("CALL queen.run_timers(60000)").await;
+    assert_eq!(c.stored_ids("q").await["Default"], ["cron:one:2026-01-01T00:00:00Z"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_runs_once_while_sessions_fire_and_renew_it() {
+    let [a, b, c] = sessions().await;
+    a.run(&format!(r#"SELECT queen.configure('q', '{{"dedupWindowSeconds": 0}}'); {}"#, declare("s"))).await;
+    for round in 1..=20 {
+        a.run(&format!("{MAKE_DUE}, runs_left = 3")).await;
+        let calls =
+            [a.start("CALL queen.run_timers(100)"), b.start(&declare("s")), c.start("CALL queen.run_timers(100)")];
+        for call in calls {
+            call.result().await;
+        }
+        while a.one("SELECT next_run_at < now() FROM queen.schedules").await == "t" {
+            a.run("CALL queen.run_timers(100)").await;
+        }
+        assert_eq!(a.stored_ids("q").await["Default"].len(), round);
+    }
+}
