@@ -459,8 +459,8 @@ SELECT t.queue,
        t.last_error,
        t.created_at,
        t.updated_at
-  -- OFFSET 0 keeps the planner from reading all timers of the tenant or the queue.
-  FROM (SELECT * FROM queen.timer t WHERE t.cron IS NOT NULL OFFSET 0) t
+  -- OFFSET 0 and the range, which counts as narrow without statistics, keep the planner from reading all timers.
+  FROM (SELECT * FROM queen.timer t WHERE t.cron IS NOT NULL AND t.next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t
  WHERE t.tenant = (SELECT queen.current_tenant()) AND t.runs_left IS DISTINCT FROM 0;
 COMMENT ON VIEW queen.schedules IS 'Schedules of the current tenant, with their last and next run, but without payloads.';
 COMMENT ON COLUMN queen.schedules.queue IS 'Queue name. The queue may not exist yet.';

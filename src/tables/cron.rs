@@ -122,10 +122,11 @@ pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun) {
 
 /// Returns queue, name and payload of the tenant's encrypted schedules.
 pub fn encrypted(tenant: u128) -> Vec<(String, String, String)> {
-    // `OFFSET 0` keeps the planner from reading all timers of the tenant.
+    // The subquery is that of the view `schedules`, which keeps the planner from reading all timers.
     let statement = "SELECT queue, substr(timer_key, 2), payload \
-          FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL OFFSET 0) t WHERE tenant = $1 AND is_encrypted \
-         ORDER BY 1, 2";
+          FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL \
+                   AND next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t \
+         WHERE tenant = $1 AND is_encrypted ORDER BY 1, 2";
     spi::select("reading schedules", statement, &[uuid(tenant).into()], |row| {
         let text = |column: usize| row[column].value().map(Option::unwrap_or_default);
         Ok((text(1)?, text(2)?, text(3)?))

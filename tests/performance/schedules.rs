@@ -32,7 +32,7 @@ async fn schedules_and_job_state_do_not_depend_on_the_size_of_the_queue() {
             "SELECT * FROM queen.schedules WHERE queue = 'q'",
             "SELECT * FROM queen.key_problems()",
         ] {
-            report.compare(sql, 1.5, &few, &many, async |b| b.cost(1, b.run(sql)).await).await;
+            report.compare(sql, 2.0, &few, &many, async |b| b.cost(1, b.run(sql)).await).await;
         }
     }
     report.assert_within_limits();

@@ -100,6 +100,7 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
         ("timer", "'shop.eu', 'k', false".to_owned()),
         ("timer_count", "'shop.eu', 'k'".to_owned()),
         ("timers", "'shop.eu', NULL, 100".to_owned()),
+        ("schedules", "'shop.eu'".to_owned()),
         ("dlq_metrics", String::new()),
         ("dlq_signatures", "'shop.eu', NULL".to_owned()),
         ("last_written", "NULL".to_owned()),
