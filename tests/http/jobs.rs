@@ -61,8 +61,8 @@ async fn a_viewer_lists_jobs_and_an_operator_runs_and_cancels_them() {
 #[tokio::test]
 async fn the_metric_of_the_alert_does_not_count_a_job_that_runs() {
     let http = crate::sidecar().await;
-    let scene = "SELECT queen.push_many('q', '{1}');
-                 SELECT queen.pop('q', 'g', subscription_mode => 'all', lease_seconds => 3600);
+    http.push("q", &[json!(1)]).await;
+    let scene = "SELECT queen.pop('q', 'g', subscription_mode => 'all', lease_seconds => 3600);
                  UPDATE queen.segment SET created_at = created_at - interval '1 hour'";
     http.sql().await.batch_execute(scene).await.unwrap();
     let series = r#"{queue="q",group="g"}"#;
