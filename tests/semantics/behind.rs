@@ -93,6 +93,8 @@ async fn a_limit_that_holds_back_messages_is_the_reason() {
         (r#"{"parallel": "all", "concurrency": 1}"#, "concurrency_limit"),
         (r#"{"parallel": "default", "concurrency": 1}"#, "concurrency_limit"),
         (r#"{"parallel": "all", "partitionConcurrency": 1}"#, "concurrency_limit"),
+        (r#"{"rateLimit": 1, "ratePeriodSeconds": 3600}"#, "rate_limit"),
+        (r#"{"rateLimit": 2, "ratePeriodSeconds": 3600}"#, "slow"),
         (r#"{"parallel": "all", "concurrency": 2}"#, "slow"),
     ] {
         let db = with_backlog(options).await;

@@ -4,12 +4,16 @@ use crate::broker::position::progress::{GroupProgress, StoredRange};
 use crate::pg::table::Tables;
 use crate::pg::{clock, consumer_times};
 use crate::tables::queue::Queue;
+use crate::tables::rate_window::Window;
 use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, delivery};
 use queen_core::behind::{SILENCE, Signs};
+use queen_core::rate_limit::RateLimit;
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
 const MAX_SEARCHED: usize = 1000;
+/// A group counts as limited for this many microseconds longer, so that the reason does not change just before each pop.
+const RATE_LIMIT_SLACK: i64 = 1_000_000;
 
 /// What waits for a group in all partitions.
 #[derive(Default)]
@@ -58,14 +62,14 @@ impl Backlog {
             return None;
         }
         let now = clock::now();
-        let is_group_full = (1..=self.in_parallel).contains(&queue.options.concurrency_limits().group.into());
+        let is_group_full = (1..=self.in_parallel).contains(&queue.options.concurrency.into());
         let signs = Signs {
             is_paused: group.paused,
             due: self.due,
             due_for: self.due_since.map_or(0, |since| now - since),
             resting: self.resting,
             behind_pause: self.behind_pause,
-            is_at_rate_limit: false,
+            is_at_rate_limit: queue.options.rate().is_some_and(|limit| is_at_rate_limit(tables, group.gid, limit)),
             is_at_concurrency_limit: is_group_full || self.in_full_partitions + self.behind_pause == self.due,
             has_consumer: if workers > 0 { Some(true) } else { self.has_consumer(tables, group.gid, now) },
         };
@@ -82,4 +86,9 @@ impl Backlog {
         };
         Some(self.pids.iter().any(is_in_use))
     }
+}
+
+fn is_at_rate_limit(tables: &Tables, gid: i64, limit: RateLimit) -> bool {
+    let longer = RateLimit { period: limit.period + RATE_LIMIT_SLACK, ..limit };
+    Window::read(tables, gid, longer).room(tables, 1).is_err()
 }
