@@ -5,6 +5,8 @@ heading "The web console shows current problems"
 sql -f "$root/demo/shop.sql" >/dev/null
 request GET /api/v1/dlq/failures
 expect "dead letters of two kinds" 2 "$(field '{total}')"
+request GET /api/v1/jobs/counts
+expect "scheduled, running and retrying jobs" "8 1 3" "$(field '{scheduled}') $(field '{running}') $(field '{retrying}')"
 page=$(curl -sS --noproxy '*' --max-time 20 "$url/console/")
 expect "the page answers" "<title>queen</title>" "$(grep -o '<title>.*</title>' <<<"$page")"
 summary
@@ -16,6 +18,7 @@ if [ -t 0 ] && [ -t 1 ]; then
 ${bold}Open the web console: $url/$plain
    The shop goes on working until you press Ctrl+C here. Some things to try:
    - Orders without an address fail. Open their failure, and plan a replay.
+   - Under Jobs, see why sync_customer is retrying, run it now, and look at what runs tonight.
    - bob wants to replay refunds, which needs the approval of another person. Give it in a second terminal:
      $bin/psql -h $folder -p 6432 -U postgres -c "SELECT queen.dlq_approve('$plan')->'state'"
 TEXT

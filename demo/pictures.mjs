@@ -41,7 +41,13 @@ mkdirSync(folder, { recursive: true })
 await page.goto(`${server}/console/`)
 // The first rates need two samples.
 await page.getByText("falling behind").waitFor()
-await save("overview", 660)
+await save("overview", 730)
+
+await page.getByRole("link", { name: "Jobs", exact: true }).click()
+await page.getByText("Traceback").first().click()
+await page.getByRole("link", { name: "Retrying 3" }).waitFor()
+await page.mouse.move(0, 0)
+await save("jobs", 600)
 
 await page.getByRole("link", { name: "Dead letters" }).click()
 await page.getByRole("link", { name: "has no address" }).click()

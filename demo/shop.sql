@@ -32,6 +32,8 @@ BEGIN
     END LOOP;
 END $$;
 
+\ir jobs.sql
+
 -- What happens in the shop in one second. The group shipping is too slow.
 CREATE FUNCTION shop_traffic() RETURNS void LANGUAGE sql AS $$
     SELECT take_orders(4);
@@ -41,6 +43,7 @@ CREATE FUNCTION shop_traffic() RETURNS void LANGUAGE sql AS $$
     SELECT work('mails', 'smtp', 20);
     SELECT work('mails', 'digest', 20);
     SELECT work('refunds', 'ledger', 20);
+    SELECT run_jobs();
 $$;
 
 -- All refunds failed while the payment provider had an outage. bob has planned to replay them.

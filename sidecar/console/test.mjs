@@ -5,9 +5,10 @@ import { test } from "node:test"
 import { gzipSync } from "node:zlib"
 import { addressOf, viewOf } from "./src/address.ts"
 import { pauseCommands, planCommands, pushCommands } from "./src/commands.ts"
-import { doneIn, duration, failedSpan, localTime, retention, size, trackPosition, visible, visibleName } from "./src/format.ts"
-import { parseKeeping, payloadProblem, pretty, pushBody } from "./src/json.ts"
-import { INVISIBLE, trimmed, typedDecimal, typedId, typedInteger, typedName } from "./src/typed.ts"
+import { doneIn, duration, failedSpan, localTime, momentName, retention, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
+import { timeInZone } from "./src/job-texts.ts"
+import { jobTypeOf, parseKeeping, payloadProblem, pretty, pushBody } from "./src/json.ts"
+import { INVISIBLE, trimmed, typedDecimal, typedId, typedInteger, typedName, typedToken } from "./src/typed.ts"
 
 test("an address leads back to its view", () => {
     const root = new URL("https://host/prefix/console/")
@@ -47,11 +48,23 @@ test("the track goes from now to one day", () => {
 })
 
 test("a group is done when the difference of its rates has worked off its messages", () => {
-    const group = { waiting: 5120, behindSeconds: 412, inPerSecond: 22.5, outPerSecond: 31 }
+    const group = { waiting: 5120, dueSeconds: 412, inPerSecond: 22.5, outPerSecond: 31 }
     assert.equal(doneIn(group), "10\u00a0min")
     assert.equal(doneIn({ ...group, outPerSecond: 20 }), "falling behind")
     assert.equal(doneIn({ ...group, outPerSecond: 22.5 }), "")
     assert.equal(doneIn({ ...group, inPerSecond: null }), "")
+    assert.equal(doneIn({ ...group, outPerSecond: 20, dueSeconds: 0 }), "", "jobs that wait for a retry are not behind")
+})
+
+test("no two ticks of a chart of a few minutes have the same label", () => {
+    const labels = Array.from({ length: 9 }, (_, tick) => momentName(1_800_000_060 + 30 * tick, 30)).filter(Boolean)
+    assert.deepEqual([labels.length, new Set(labels).size], [5, 5])
+})
+
+test("a cut id keeps its end", () => assert.deepEqual(["order-1", "01a2af35-457b-7c5b-9009-cd0cc76fc4d2"].map(shortId), ["order-1", "01a2af35-457b…cd0cc76fc4d2"]))
+
+test("a token may be pasted with its scheme and header", () => {
+    for (const text of ["a.b.c\r\n", "Bearer a.b.c", " bearer  a.b.c", "Authorization: Bearer a.b.c"]) assert.equal(typedToken(text), "a.b.c")
 })
 
 test("hidden characters are shown", () => assert.equal(visible("a\u202eb\u200b\nc"), "a‹U+202E›b‹U+200B›\nc"))
@@ -108,6 +121,15 @@ test("payloads keep every digit, key and order", () => {
     for (const value of ["[]", "{}", "5", '"a b"', "[1, [2, {}]]"]) assert.deepEqual(JSON.parse(pretty(value)), JSON.parse(value))
 })
 
+test("only a whole job_type at the top of a payload is the type of a job", () => {
+    const payload = '{"payload": {"job_type": "inner", "a": "}\\""}, "n": 1, "job_type": "welcome"}'
+    for (let length = 0; length <= payload.length; length++)
+        assert.equal(jobTypeOf(payload.slice(0, length)), length >= payload.length - 1 ? "welcome" : null, payload.slice(0, length))
+    for (const other of ['[{"job_type": "a"}]', '"job_type"', '{"job_type": 5}', '{"job_type": "[REDACTED]"}']) assert.equal(jobTypeOf(other), null)
+})
+
+test("a zone that the browser does not know gives no time", () => assert.equal(timeInZone("2026-03-29T01:00:00Z", "Mars/Olympus"), ""))
+
 test("commands quote names and texts", () => {
     const [[, shell], , [, sql]] = pauseCommands("o'x; rm", "g", "it's $HOME")
     assert.equal(shell, `queen dlq pause-group 'o'\\''x; rm' g --reason 'it'\\''s $HOME'`)
@@ -132,7 +154,9 @@ test("a plan is the same as a command", () => {
 test("the first load stays small", () => {
     const size = pattern => readdirSync("dist").filter(name => pattern.test(name))
         .reduce((sum, name) => sum + gzipSync(readFileSync(`dist/${name}`)).length, 0)
-    assert.ok(size(/\.js$/) < 70_000, `script ${size(/\.js$/)}`)
+    // The library for charts follows when a page shows one.
+    assert.ok(size(/^(?!uPlot).*\.js$/) < 60_000, `script ${size(/^(?!uPlot).*\.js$/)}`)
+    assert.ok(size(/^uPlot.*\.js$/) < 25_000, `charts ${size(/^uPlot.*\.js$/)}`)
     assert.ok(size(/\.css$/) < 10_000, `style sheet ${size(/\.css$/)}`)
     assert.ok(size(/\.woff2$/) < 45_000, `typefaces ${size(/\.woff2$/)}`)
 })

@@ -6,12 +6,14 @@
 // PLANNER_TOKEN    token of one person with the role read-write or admin
 // APPROVER_TOKEN   token of another person with the role read-write or admin
 // READER_TOKEN     token with the role read-only
+// PSQL             program psql, which PGHOST and the like lead to the sidecar's database as a superuser; psql by default
 // SCREENSHOTS      folder for a picture of each checked page; none without it
 // CHROMIUM         program of the browser; chromium by default
 // The arguments select scenarios by a part of their name.
 import { execFileSync } from "node:child_process"
 import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
+import { jobScenarios } from "./jobs.mjs"
 
 const require = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))
 const { chromium } = require("playwright-core")
@@ -821,6 +823,8 @@ const scenarios = {
         await ada.see(dlqId)
         await ada.leave()
     },
+
+    ...jobScenarios({ address, assert, person }),
 
     async "the overview and the lists are accessible"(browser) {
         const ada = await person(browser, PLANNER_TOKEN)

@@ -277,6 +277,9 @@ fn alerts_and_replays_work_in_a_browser() {
         .env("PLANNER_TOKEN", crate::dead_letters::GRACE)
         .env("APPROVER_TOKEN", crate::dead_letters::ADA)
         .env("READER_TOKEN", crate::dead_letters::EVE)
+        .env("PSQL", cluster.psql_command(&database).get_program())
+        .env("PGHOST", cluster.socket_dir())
+        .envs([("PGPORT", cluster.port()), ("PGUSER", SUPERUSER), ("PGDATABASE", &database)])
         .env("SCREENSHOTS", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/console"))
         .output()
         .expect("this test needs the program node: scripts/prerequisites.sh node");

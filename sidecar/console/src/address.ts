@@ -13,9 +13,10 @@ export const folder = new URL(".", import.meta.url)
 /** The address below which the server's API is. */
 export const api = new URL("..", folder)
 
-/** Addresses of the API for a queue, and for a consumer group in it. */
+/** Addresses of the API for a queue, and for a consumer group or a job in it. */
 export const queuePath = (queue: string) => `api/v1/resources/queues/${encodeURIComponent(queue)}`
 export const groupPath = (queue: string, group: string) => `api/v1/consumer-groups/${encodeURIComponent(group)}/queues/${encodeURIComponent(queue)}`
+export const jobPath = (queue: string, id: string) => `api/v1/jobs/${encodeURIComponent(queue)}/${encodeURIComponent(id)}`
 
 export function viewOf(address: URL, root = folder): View {
     const page = address.pathname.startsWith(root.pathname) ? address.pathname.slice(root.pathname.length) : ""

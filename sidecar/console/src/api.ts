@@ -1,6 +1,6 @@
 // All routes that the console uses. Their types come from the OpenAPI document, by the id of the operation.
 import { signal } from "@preact/signals"
-import { api, groupPath, queuePath } from "./address.ts"
+import { api, groupPath, jobPath, queuePath } from "./address.ts"
 import type { Api, SeekPreview } from "./api-types.ts"
 import { parseKeeping, pushBody, withJson } from "./json.ts"
 
@@ -52,6 +52,13 @@ export type Life = With<ParsedLife, {
 }>
 export type GroupState = Life["groups"][number]["state"]
 export type Push = With<Given<Requests["push"]["items"][number]>, { payload: JsonText; headers?: JsonText }>
+export type Job = Responses["listJobs"]["jobs"][number]
+export type JobAddress = Pick<Job, "queue" | "messageId" | "group">
+export type JobFilter = Query<"listJobs", "queue" | "group">
+export type RunResult = Responses["runJobNow"]["result"]
+export type CancelResult = Responses["cancelJob"]["result"]
+export type Schedule = Responses["listSchedules"]["schedules"][number]
+export type BehindReason = Group["reason"]
 export type Point = Responses["history"]["points"][number]
 
 /** A request that the server refused, or that it did not answer (status 0). */
@@ -213,6 +220,36 @@ export const findMessages = (id: string, queue?: string) =>
     get<"findMessages">("api/v1/messages/find", { id, queue })
 export const findNames = (prefix: string) =>
     get<"findNames">("api/v1/resources/find", { prefix })
+
+/** Each job of a list can have a traceback of 16 kB. */
+const JOBS = 50
+export const getJobs = (state: Job["state"], filter: JobFilter, after?: string) =>
+    get<"listJobs">("api/v1/jobs", { state, ...filter, after, limit: JOBS, redacted: true })
+export const getJobCounts = (filter: JobFilter) => get<"countJobs">("api/v1/jobs/counts", filter)
+export async function getJob(queue: string, id: string) {
+    const job = await getKeeping<With<Responses["getJob"], { headers: JsonText | null }>>(jobPath(queue, id))
+    return { ...job, headers: someHeaders(job.headers) }
+}
+/** Returns the whole payload of a scheduled job as JSON text. */
+export async function getScheduledPayload(queue: string, timerKey: string) {
+    const { payload } = await get<"getTimer">(`api/v1/timers/${encodeURIComponent(queue)}/${encodeURIComponent(timerKey)}`, { redacted: true })
+    if (!payload) throw new RequestError(404, "The job is not scheduled any more.")
+    return new TextDecoder().decode(Uint8Array.from(atob(payload), byte => byte.charCodeAt(0)))
+}
+export const findJobs = (text: string) => get<"findJobs">("api/v1/jobs/find", { text, redacted: true })
+export const runJob = async ({ queue, messageId, group }: JobAddress) => (await post<"runJobNow">(`${jobPath(queue, messageId)}/run`, JSON.stringify({ group }))).result
+export const cancelJob = async ({ queue, messageId, group }: JobAddress) => (await post<"cancelJob">(`${jobPath(queue, messageId)}/cancel`, JSON.stringify({ group }))).result
+
+/** Returns one page of a list that the server sends as a whole. */
+function pageOf<T>(all: T[], after = "0") {
+    const end = Number(after) + LIST
+    return { rows: all.slice(Number(after), end), next: end < all.length ? end : null }
+}
+export const getWorkers = async ({ queue, group }: JobFilter, after?: string) =>
+    pageOf((await get<"listWorkers">("api/v1/workers", { queue })).workers.filter(worker => !group || worker.group === group), after)
+export const getSchedules = async (queue?: string, after?: string) =>
+    pageOf((await get<"listSchedules">("api/v1/schedules", { queue })).schedules.sort((a, b) => Date.parse(a.nextRunAt) - Date.parse(b.nextRunAt)), after)
+export const runSchedule = ({ queue, name }: Schedule) => post(`api/v1/schedules/${encodeURIComponent(queue)}/${encodeURIComponent(name)}/run`, "")
 
 export const push = async (message: Push) =>
     (await post<"push">("api/v1/push", pushBody(message)))[0]!

@@ -1,6 +1,6 @@
 // The same action as text for a terminal, for curl and for SQL.
-import { api, groupPath, queuePath } from "./address.ts"
-import type { PlanRequest, Position, Push, QueueOptions, Selection } from "./api.ts"
+import { api, groupPath, jobPath, queuePath } from "./address.ts"
+import type { JobAddress, PlanRequest, Position, Push, QueueOptions, Selection } from "./api.ts"
 import { pushBody } from "./json.ts"
 
 export type Commands = [name: string, text: string][]
@@ -75,6 +75,11 @@ export const pushCommands = (message: Push): Commands => [
 export const receiveCommands = (queue: string): Commands => [
     ["SQL", `SELECT payload FROM queen.pop(${sql(queue)}, 'test', subscription_mode => 'all', auto_ack => true);`],
 ["curl", call(`api/v1/pop/queue/${encodeURIComponent(queue)}?consumerGroup=test&subscriptionMode=all&autoAck=true`)],
+]
+
+export const jobCommands = ({ queue, messageId, group }: JobAddress, action: "run" | "cancel"): Commands => [
+    ["SQL", `SELECT queen.${action === "run" ? "run_now" : "cancel"}(${sql(queue)}, ${sql(messageId)}${group === null ? "" : `, ${sql(group)}`});`],
+    ["curl", curl(`${jobPath(queue, messageId)}/${action}`, { group })],
 ]
 
 export const seekCommands = (queue: string, group: string, position: Position): Commands => [

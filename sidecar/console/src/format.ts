@@ -49,6 +49,14 @@ export function time(iso: string, now = new Date()): string {
     return `${at.toLocaleDateString("en-GB", { day: "numeric", month: "short", year: "numeric" })}, ${clock}`
 }
 
+/** Returns the label of a moment on a chart's axis, whose ticks are `increment` seconds apart. Only whole minutes have one. */
+export function momentName(moment: number, increment: number): string {
+    const at = new Date(moment * 1000)
+    if (moment % 60) return ""
+    const day = at.toLocaleDateString("en-GB", { day: "numeric", month: "short" })
+    return increment >= 86400 || (at.getHours() === 0 && at.getMinutes() === 0) ? day : at.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" })
+}
+
 /** Returns the value of a field of the type datetime-local. Empty for a text that only the server can read. */
 export function localTime(iso: string | undefined): string {
     const at = new Date(iso ?? "")
@@ -71,7 +79,7 @@ export const words = (name: string) => name.replaceAll("_", " ")
 
 const EVENTS: Record<string, string> = {
     plan_created: "replay planned", plan_canary_done: "first messages replayed", plan_widened: "replay continued", replay_moved: "replayed",
-    queue_configured: "options changed", group_repositioned: "group moved",
+    queue_configured: "options changed", group_repositioned: "group moved", message_run_now: "job run now", message_cancelled: "job cancelled",
 }
 
 /** Returns the name of an event in the audit log. */
@@ -82,6 +90,9 @@ export function eventName(action: string): string {
 
 /** Returns the beginning of a long text. Transaction ids can have 65,535 bytes. */
 export const short = (text: string, length = 100) => (text.length > length ? `${text.slice(0, length)}…` : text)
+
+/** Cuts a long id in the middle, because the ids of one batch begin alike. */
+export const shortId = (id: string) => (id.length > 28 ? `${id.slice(0, 13)}…${id.slice(-12)}` : id)
 
 /** Matches a control character, or one that hides, joins or reorders text. */
 export const HIDDEN = new RegExp(String.raw`([\0-\x08\x0b-\x1f\x7f-\x9f\u200c\u200d${INVISIBLE}])`, "gu")
@@ -99,8 +110,10 @@ export function visibleName(name: string): string {
     return marks(name.slice(0, start)) + visible(name.slice(start, end)) + marks(name.slice(end))
 }
 
-/** Returns a name of a consumer group. Consumers that name no group share a group with this internal name. */
-export const groupName = (name: string) => (name === "__QUEUE_MODE__" ? "consumers without a group" : visibleName(name))
+/** The internal name of the group that workers and other consumers share if they name none. */
+export const DEFAULT_GROUP = "__QUEUE_MODE__"
+
+export const groupName = (name: string) => (name === DEFAULT_GROUP ? "default group" : visibleName(name))
 
 /** Returns the error of a failure. A consumer need not give one. */
 export const errorText = ({ job, error }: { job: string | null; error: string | null }) =>
@@ -113,8 +126,8 @@ export const sentence = (text: string) => visible(text.charAt(0).toUpperCase() +
 export const trackPosition = (seconds: number) => Math.min(1, Math.log10(1 + 10 * Math.max(0, seconds)) / Math.log10(864001))
 
 /** Returns when a group will have processed all waiting messages. Returns "" if it is hardly behind. */
-export function doneIn({ waiting, behindSeconds, inPerSecond, outPerSecond }: Pick<Group, "waiting" | "behindSeconds" | "inPerSecond" | "outPerSecond">): string {
-    if (inPerSecond === null || outPerSecond === null || (behindSeconds ?? 0) < 10) return ""
+export function doneIn({ waiting, dueSeconds, inPerSecond, outPerSecond }: Pick<Group, "waiting" | "dueSeconds" | "inPerSecond" | "outPerSecond">): string {
+    if (inPerSecond === null || outPerSecond === null || dueSeconds < 10) return ""
     if (outPerSecond < inPerSecond) return "falling behind"
     const seconds = waiting / (outPerSecond - inPerSecond)
     return seconds >= 60 && seconds < 30 * 86400 ? duration(seconds) : ""

@@ -42,6 +42,19 @@ export function parseKeeping(text: string, ...kept: string[]): unknown {
     return JSON.parse(result + text.slice(copied))
 }
 
+/** Returns the type of the job whose payload begins with this text. Null if it is no job, or if the text ends before the type. */
+export function jobTypeOf(text: string): string | null {
+    const member = /\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*/y
+    for (let found = member.exec(text); found; found = member.exec(text)) {
+        const start = member.lastIndex
+        member.lastIndex = endOfValue(text, start)
+        if (found[1] !== '"job_type"') continue
+        const name = text[start] === '"' && member.lastIndex <= text.length ? JSON.parse(text.slice(start, member.lastIndex)) : null
+        return name === "[REDACTED]" ? null : name
+    }
+    return null
+}
+
 /** Indents JSON text. Every string and number stays as it is. */
 export function pretty(source: string): string {
     let result = ""

@@ -2,11 +2,11 @@
 import { open } from "./address.ts"
 
 export const KEYS: [keys: string, meaning: string][] = [
-    ["/", "find"], ["g o", "Overview"], ["g q", "Queues"], ["g m", "Messages"], ["g d", "Dead letters"], ["g r", "Replays"], ["g a", "Audit"], ["g s", "Server"],
+    ["/", "find"], ["g o", "Overview"], ["g q", "Queues"], ["g j", "Jobs"], ["g m", "Messages"], ["g d", "Dead letters"], ["g r", "Replays"], ["g a", "Audit"], ["g s", "Server"],
     ["j  k", "next and previous row"], ["Enter", "open the row"], ["Space", "unfold the row"], ["x", "select the row"], ["a", "select all that match"],
     ["r", "plan a replay"], ["p", "pause or resume the group"], ["t", "follow new messages"], ["Esc", "back"], ["?", "these keys"],
 ]
-const PAGES: Record<string, string> = { o: "", q: "queues", m: "messages", d: "dead-letters", r: "replays", a: "audit", s: "server" }
+const PAGES: Record<string, string> = { o: "", q: "queues", j: "jobs", m: "messages", d: "dead-letters", r: "replays", a: "audit", s: "server" }
 const SETTING = "keys"
 
 export const keysEnabled = () => localStorage.getItem(SETTING) !== "off"

@@ -7,12 +7,15 @@ import { KEYS, enableKeys, keysEnabled, listenForKeys } from "./keyboard.ts"
 import { findMe, hasToken, me, signIn, signOut } from "./me.ts"
 import { sample, startSampling, sampleError } from "./sample.ts"
 import { followTheme, theme } from "./theme.ts"
+import { typedToken } from "./typed.ts"
 import { Link, Problem } from "./parts/basics.tsx"
 import { Confirm } from "./parts/confirm.tsx"
 import { Find } from "./parts/find.tsx"
 import { Audit } from "./pages/audit.tsx"
 import { DeadLetterPage } from "./pages/dead-letter.tsx"
 import { DeadLetters } from "./pages/dead-letters.tsx"
+import { JobPage } from "./pages/job.tsx"
+import { Jobs } from "./pages/jobs.tsx"
 import { MessagePage } from "./pages/message.tsx"
 import { Messages } from "./pages/messages.tsx"
 import { Overview } from "./pages/overview.tsx"
@@ -23,11 +26,11 @@ import { Replays } from "./pages/replays.tsx"
 import { Server } from "./pages/server.tsx"
 
 const PAGES = {
-    "": Overview, queues: Queues, queue: QueuePage, messages: Messages, message: MessagePage,
+    "": Overview, queues: Queues, queue: QueuePage, jobs: Jobs, job: JobPage, messages: Messages, message: MessagePage,
     "dead-letters": DeadLetters, "dead-letter": DeadLetterPage, replays: Replays, replay: Replay, audit: Audit, server: Server,
 }
 const NAMES: Record<string, string> = {
-    "": "Overview", queues: "Queues", queue: "Queue", messages: "Messages", message: "Message",
+    "": "Overview", queues: "Queues", queue: "Queue", jobs: "Jobs", job: "Job", messages: "Messages", message: "Message",
     "dead-letters": "Dead letters", "dead-letter": "Dead letter", replays: "Replays", replay: "Replay", audit: "Audit", server: "Server",
 }
 
@@ -75,6 +78,7 @@ function TopBar({ help }: { help: () => void }) {
         <nav aria-label="Pages">
             {item("")}
             {item("queues", "queue")}
+            {item("jobs", "job")}
             {item("messages", "message")}
             {item("dead-letters", "dead-letter", totals?.deadLetters, "dead")}
             {item("replays", "replay", totals?.approvals, "hold")}
@@ -119,7 +123,7 @@ function SignIn({ again }: { again: boolean }) {
         const field = (event.currentTarget as HTMLFormElement).elements.namedItem("token") as HTMLInputElement
         setError("")
         try {
-            await signIn(field.value.trim())
+            await signIn(typedToken(field.value))
         } catch (failure) {
             setError((failure as Error).message)
         }

@@ -16,6 +16,9 @@ export function trimmed(text: string): string {
 /** Returns the name in a field. A stored name that the field was filled with keeps its outer spaces. */
 export const typedName = (text: string, filledWith?: string) => (text === filledWith ? text : trimmed(text))
 
+/** Returns the token in a text that was copied from a request, such as `Authorization: Bearer eyJ…`. */
+export const typedToken = (text: string) => trimmed(text).replace(/^(authorization:\s*)?bearer\s+/i, "")
+
 /** Returns plain digits as a number. `604.000` stays text, because it is 604 in English and 604000 in German. */
 export const typedInteger = (text: string) => (/^-?\d{1,15}$/.test(trimmed(text)) ? Number(trimmed(text)) : text)
 

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
 import { type AuditEvent, type AuditFilter, getEvents } from "../api.ts"
-import { count, eventName, groupName, visible, visibleName } from "../format.ts"
+import { count, eventName, groupName, shortId, visible, visibleName } from "../format.ts"
 import { useList } from "../load.ts"
 import { At, Link, Show, saveFile } from "../parts/basics.tsx"
 import { FilterLine, TextField } from "../parts/filter.tsx"
@@ -19,7 +19,7 @@ export function Audit() {
             <h1>Audit log</h1>
             <p class="actions"><Download filter={filter} /></p>
         </div>
-        <p>Who decided what about dead letters, replays, groups and options of queues. No role can change or delete an entry.</p>
+        <p>Who decided what about dead letters, replays, jobs, groups and options of queues. No role can change or delete an entry.</p>
         <FilterLine words={[queue ?? "any queue", planId && "one replay", dlqId && "one dead letter", actor ? `by ${actor}` : "by anyone", action && eventName(action)]} all={filtered ? {} : undefined}>
             <TextField name="queue" title="Queue" value={queue} /><TextField name="actor" title="Person" value={actor} />
             <TextField name="action" title="Event" value={action} hint="group_paused" />
@@ -50,8 +50,10 @@ export function reasonsOf(detail: AuditEvent["detail"]): string {
     ].join(" · ")
 }
 
-const About = ({ event: { queue, consumerGroup, planId, dlqId } }: { event: AuditEvent }) => <>
+const About = ({ event: { queue, consumerGroup, planId, dlqId, action, detail } }: { event: AuditEvent }) => <>
     {queue && <Link to={{ page: "queue", params: { name: queue, group: consumerGroup ?? undefined } }}>{visibleName(queue)}{consumerGroup && `, ${groupName(consumerGroup)}`}</Link>}{" "}
+    {queue && action.startsWith("message_") && typeof detail?.messageId === "string" && (action === "message_cancelled" && detail.was === "scheduled"
+        ? <code>{shortId(detail.messageId)}</code> : <Link to={{ page: "job", params: { queue, id: detail.messageId } }}>job</Link>)}
     {planId && <Link to={{ page: "replay", params: { id: planId } }}>replay</Link>}{" "}
     {dlqId && <Link to={{ page: "dead-letter", params: { id: dlqId } }}>dead letter</Link>}
 </>

@@ -1,13 +1,15 @@
 import type { ComponentChildren } from "preact"
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
-import { type Life, getLife, getPayload, revealPayload } from "../api.ts"
+import { type Life, getJob, getLife, getPayload, revealPayload } from "../api.ts"
 import { receiveCommands } from "../commands.ts"
-import { count, eventName, groupName, number, sentence, short, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, count, eventName, groupName, number, sentence, short, visible, visibleName } from "../format.ts"
+import { jobTypeOf } from "../json.ts"
 import { useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { CopyAs, CopyButton } from "../parts/copy-as.tsx"
+import { JobStates, type OpenJob, inGroup } from "../parts/job.tsx"
 import { LONGEST, Payload } from "../parts/payload.tsx"
 
 export function MessagePage() {
@@ -15,19 +17,21 @@ export function MessagePage() {
     const loaded = useLoaded(`${partition}:${offset}`, () => getLife(partition, offset), 2)
     return <Show loaded={loaded} page="This message">{life => {
         const { address, message } = life
+        const jobType = message && jobTypeOf(message.payloadText)
         return <>
             <p class="path">
                 <Link to={{ page: "queue", params: { name: address.queue } }}>{visibleName(address.queue)}</Link> / <Link
                     to={{ page: "messages", params: { queue: address.queue, partition: address.partition } }}>{visibleName(address.partition)}</Link> / {number(address.offset)}
             </p>
             <div class="head">
-                <h1 class="mono">{message ? visibleName(short(message.transactionId, 200)) : `Offset ${number(address.offset)}`}</h1>
+                <h1 class="mono">{jobType && <b>{visibleName(short(jobType))} </b>}{message ? visibleName(short(message.transactionId, 200)) : `Offset ${number(address.offset)}`}</h1>
                 <p class="actions">
                     {message && <Link class="button" to={{ page: "messages", params: { queue: address.queue, push: `${partition}:${offset}` } }}>Push a copy…</Link>}
                     <CopyButton text={() => location.href}>Copy link</CopyButton>
                 </p>
             </div>
             <p>{summary(life)}</p>
+            {message && <Attempts key={message.messageId} life={life} id={message.messageId} changed={loaded.reload} />}
             <Strip life={life} />
             <div class="split">
                 <section>
@@ -43,6 +47,21 @@ export function MessagePage() {
                 </section>
             </div>
         </>
+    }}</Show>
+}
+
+/** The attempt, error and worker of each group that runs or retries the message. A job that waits can be cancelled, too. */
+function Attempts({ life: { address, groups }, id, changed }: { life: Life; id: string; changed: () => void }) {
+    const isOpen = groups.some(({ state }) => state === "in_progress" || state === "resting" || state === "waiting")
+    const loaded = useLoaded(isOpen ? id : null, () => getJob(address.queue, id), 5, groups.map(({ state }) => state).join())
+    const reload = () => {
+        loaded.reload()
+        changed()
+    }
+    return <Show loaded={{ ...loaded, slow: false }}>{({ jobs, queue, messageId, transactionId, jobType }) => {
+        const waiting = groups.filter(({ group, state }) => jobType !== null && state === "waiting" && !jobs.some(job => job.group === group))
+            .map(({ group }): OpenJob => ({ state: "waiting", queue, group, messageId, transactionId, jobType }))
+        return <JobStates jobs={isOpen ? [...jobs, ...waiting] : []} changed={reload} />
     }}</Show>
 }
 
@@ -78,6 +97,9 @@ function Content({ address, message }: { address: Life["address"]; message: NonN
 
 const list = new Intl.ListFormat("en")
 const names = (groups: { group: string }[]) => list.format(groups.map(({ group }) => groupName(group)))
+/** Returns " by billing and shipping", or `otherwise` if it would name only the default group. */
+const named = (word: string, groups: { group: string }[], otherwise = "") =>
+    (groups.every(({ group }) => group === DEFAULT_GROUP) ? otherwise : ` ${word} ${names(groups)}`)
 const NOW: Record<string, string> = { waiting: "waits in its queue", in_progress: "is in progress", processed: "then processed", failed_again: "failed again" }
 
 /** Says why a message cannot be shown. */
@@ -89,18 +111,19 @@ function summary(life: Life): string {
     const failed = new Set(deadLetters.map(({ group }) => group))
     const others = groups.filter(({ group }) => !failed.has(group))
     const inState = (...states: string[]) => others.filter(({ state }) => states.includes(state))
-    const [processed, working, waiting, missed] = [inState("processed"), inState("in_progress"), inState("waiting", "resting"), inState("removed")]
+    const [processed, working, waiting, resting, missed] = [inState("processed"), inState("in_progress"), inState("waiting"), inState("resting"), inState("removed")]
     return [
         !message && gone(life),
         message && groups.length === 0 && "Stored. No consumer group reads this queue yet.",
-        processed.length > 0 && `Processed by ${names(processed)}.`,
-        working.length > 0 && `In progress in ${names(working)}.`,
-        waiting.length > 0 && `Waits for ${names(waiting)}.`,
-        missed.length > 0 && `Never processed by ${names(missed)}.`,
+        processed.length > 0 && `Processed${named("by", processed)}.`,
+        working.length > 0 && `In progress${named("in", working)}.`,
+        waiting.length > 0 && `Waits${named("for", waiting, " for a worker")}.`,
+        resting.length > 0 && `Waits for a retry${named("in", resting)}.`,
+        missed.length > 0 && `Never processed${named("by", missed)}.`,
         ...[...failed].map(group => {
             const last = deadLetters.findLast(entry => entry.group === group)!
             const now = copies.findLast(copy => copy.relation === "replayed_to")?.now
-            return `Failed in ${groupName(group)}${last.status === "replayed" ? (now && NOW[now] ? `, was replayed, and ${NOW[now]}` : " and was replayed")
+            return `Failed${inGroup({ group })}${last.status === "replayed" ? (now && NOW[now] ? `, was replayed, and ${NOW[now]}` : " and was replayed")
                 : last.status === "discarded" ? " and was discarded" : " and waits for a decision"}.`
         }),
     ].filter(Boolean).join(" ")
@@ -148,7 +171,7 @@ function entriesOf({ address, message, groups, deadLetters, events, copies, trac
     const others = groups.filter(({ group }) => !failed.has(group))
     const timed: (Entry & { time: string })[] = [
         ...deadLetters.map(entry => ({
-            time: entry.failedAt, color: "dead" as const, title: `Failed in ${groupName(entry.group)}`,
+            time: entry.failedAt, color: "dead" as const, title: `Failed${inGroup(entry)}`,
             text: <>{visible(entry.error ?? "")} · {entry.class}{entry.code && ` · ${visible(entry.code)}`} · <Link to={{ page: "dead-letter", params: { id: entry.id } }}>dead letter</Link></>,
         })),
         ...events.filter(({ action }) => !STEPS.includes(action)).map(event => ({
@@ -166,20 +189,19 @@ function entriesOf({ address, message, groups, deadLetters, events, copies, trac
     ]
     return [
         ...(message ? [{ time: <At at={message.createdAt} />, title: message.producer ? `Pushed by ${visible(message.producer)}` : "Pushed" }] : []),
-        ...others.filter(({ state }) => state === "processed").map(({ group }) => ({ time: <span class="quiet">not recorded</span>, title: `Processed by ${groupName(group)}` })),
+        ...others.filter(({ state }) => state === "processed").map(({ group }) => ({ time: <span class="quiet">not recorded</span>, title: `Processed${named("by", [{ group }])}` })),
         ...timed.sort((a, b) => Date.parse(a.time) - Date.parse(b.time)).map(entry => ({ ...entry, time: <At at={entry.time} /> })),
         ...others.filter(({ state }) => state !== "processed").map(group => ({ time: "now", ...stateNow(group, address.offset) })),
     ]
 }
 
 function stateNow({ group, state, position, leaseExpiresAt, dueAt }: Life["groups"][number], offset: number): Omit<Entry, "time"> {
-    const name = groupName(group)
     const before = position === null ? 0 : offset - position
     switch (state) {
-        case "in_progress": return { color: "work", title: `In progress in ${name}`, text: leaseExpiresAt && <>until <At at={leaseExpiresAt} />. Then the group gets it again</> }
-        case "removed": return { color: "dead", title: `Never processed by ${name}`, text: "because retention has deleted it before" }
-        case "resting": return { color: "hold", title: `Failed in ${name}`, text: dueAt && <>The group gets it again in <Since at={dueAt} /></> }
-        default: return { color: "open", title: `Waits for ${name}`, text: before > 0 && `${count(before, "message")} of the partition ${before === 1 ? "is" : "are"} before it` }
+        case "in_progress": return { color: "work", title: `In progress${inGroup({ group })}`, text: leaseExpiresAt && <>until <At at={leaseExpiresAt} />. Then the group gets it again</> }
+        case "removed": return { color: "dead", title: `Never processed${named("by", [{ group }])}`, text: "because retention has deleted it before" }
+        case "resting": return { color: "hold", title: `Failed${inGroup({ group })}`, text: dueAt && <>The group gets it again in <Since at={dueAt} /></> }
+        default: return { color: "open", title: `Waits${named("for", [{ group }], " for a worker")}`, text: before > 0 && `${count(before, "message")} of the partition ${before === 1 ? "is" : "are"} before it` }
     }
 }
 

@@ -2,7 +2,8 @@ import type { ComponentChildren } from "preact"
 import { useEffect, useRef, useState } from "preact/hooks"
 import { change, view } from "../address.ts"
 import { LIST, type Life, type Message, type MessageFilter, getLife, getMessages, getPayload, getTail, signInNeeded } from "../api.ts"
-import { count, number, short, visible, visibleName } from "../format.ts"
+import { count, number, shortId, visible, visibleName } from "../format.ts"
+import { jobTypeOf } from "../json.ts"
 import { useList, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { whenVisible } from "../sample.ts"
@@ -90,7 +91,8 @@ function MessageTable({ messages, filter }: { messages: Message[]; filter: Messa
         const list = event.currentTarget as HTMLElement
         if (!list.matches(":hover") && !list.matches(":focus-within")) setHeld(null)
     }
-    return <><p class="quiet">{arrived === 0 ? "The newest come first." : `${arrived < LIST ? number(arrived) : "Many"} more came while you are in the list.`}</p>
+    return <><p class="quiet">{arrived === 0 ? <>The newest come first. <Link to={{ page: "jobs", params: { queue: filter.queue } }}>Retries and scheduled jobs</Link> have their own lists.</>
+        : `${arrived < LIST ? number(arrived) : "Many"} more came while you are in the list.`}</p>
     <table class="messages" onPointerEnter={hold} onFocusIn={hold} onPointerLeave={release} onFocusOut={release}>
         <thead><tr>
             <th scope="col">Time</th>{!filter.queue && <th scope="col">Queue</th>}<th scope="col">Partition</th><th scope="col" class="n">Offset</th>
@@ -101,11 +103,16 @@ function MessageTable({ messages, filter }: { messages: Message[]; filter: Messa
             {!filter.queue && <td class="wide">{visibleName(message.queue)}</td>}
             <td class="wide">{visibleName(message.partition)}</td>
             <td class="n wide">{number(message.offset)}</td>
-            <td class="first title mono"><Link data-row to={{ page: "message", params: { partition: message.partitionId, offset: String(message.offset) } }}>{visibleName(short(message.transactionId))}</Link></td>
+            <td class="first title mono"><Link data-row to={{ page: "message", params: { partition: message.partitionId, offset: String(message.offset) } }}><Name of={message} /></Link></td>
             <td class="second-right"><State of={message} /></td>
             <td class="second payload-cell"><Unfold message={message} /></td>
         </tr>)}</tbody>
     </table></>
+}
+
+function Name({ of: { payloadText, transactionId } }: { of: Message }) {
+    const jobType = jobTypeOf(payloadText ?? "")
+    return <>{jobType && <b>{visibleName(shortId(jobType))} </b>}{visibleName(shortId(transactionId))}</>
 }
 
 function State({ of: { status, busStatus } }: { of: Message }) {

@@ -3,13 +3,15 @@ import { useEffect, useRef, useState } from "preact/hooks"
 import { api } from "../address.ts"
 import type { Attention, Group } from "../api.ts"
 import { pushCommands } from "../commands.ts"
-import { behind, count, doneIn, groupName, number, rate, visible, visibleName } from "../format.ts"
+import { DEFAULT_GROUP, behind, count, doneIn, groupName, number, rate, visible, visibleName } from "../format.ts"
+import { REASONS } from "../job-texts.ts"
 import { useStableOrder } from "../load.ts"
 import { sample, sampleError } from "../sample.ts"
 import { At, Link, Placeholder, Since } from "../parts/basics.tsx"
 import { History } from "../parts/chart.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { ReasonTag } from "../parts/job.tsx"
 import { Track, TrackScale } from "../parts/track.tsx"
 
 const OLD_SAMPLE = 10_000
@@ -66,6 +68,7 @@ function Announcements({ items }: { items: Attention[] }) {
 function describe(item: Attention): { color: string; title: string; detail: ComponentChildren; action?: ComponentChildren } {
     const queue = visibleName(item.queue ?? "")
     const group = groupName(item.group ?? "")
+    const isDefault = item.group === DEFAULT_GROUP
     const text = visible(item.text ?? "")
     const since = item.since && <Since at={item.since} />
     const waiting = item.count ? ` ${count(item.count, "message")} ${item.count === 1 ? "waits" : "wait"}.` : ""
@@ -76,13 +79,13 @@ function describe(item: Attention): { color: string; title: string; detail: Comp
         case "dead_letters": return {
             color: "dead",
             // The server writes # for each number, because the numbers differ between the messages.
-            title: `${count(item.count ?? 0, "dead letter")} of ${queue}, ${group}: ${item.job ? `${visible(item.job)}: ` : ""}${text.replaceAll("#", "…")}`,
+            title: `${count(item.count ?? 0, "dead letter")} of ${queue}${isDefault ? "" : `, ${group}`}: ${item.job ? `${visible(item.job)}: ` : ""}${text.replaceAll("#", "…")}`,
             detail: <>For {since}{item.perMinute ? `, ${number(Math.round(item.perMinute * 10))} in the last 10 minutes` : ""}.{item.owner && ` Owner ${visible(item.owner)}.`}</>,
             action: <Link class="button" to={{ page: "dead-letters", params: { ...place, fingerprint: item.fingerprint } }}>Look</Link>,
         }
         case "paused": return {
             color: "hold",
-            title: `${group} is paused on ${queue}`,
+            title: `${isDefault ? `The ${group}` : group} is paused on ${queue}`,
             detail: <>{item.by && `By ${visible(item.by)} `}{since} ago{text && `: ${text}`}.{waiting}</>,
             action: <PauseButton short queue={item.queue!} group={item.group!} />,
         }
@@ -98,7 +101,12 @@ function describe(item: Attention): { color: string; title: string; detail: Comp
             detail: <>{item.count !== undefined && `${count(item.count, "message")} ${item.count === 1 ? "waits" : "wait"} until a person continues the replay.`}</>,
             action: review,
         }
-        case "behind": return { color: "dead", title: `${group} is behind on ${queue}`, detail: <>For {since}.{waiting}</>, action: look }
+        case "behind": return {
+            color: "dead",
+            title: isDefault ? `${queue} is behind` : `${group} is behind on ${queue}`,
+            detail: <>For {since}.{waiting} {item.reason && REASONS[item.reason].text}</>,
+            action: look,
+        }
         case "no_reader": return { color: "hold", title: `No consumer group reads ${queue}`, detail: <>{waiting}</>, action: look }
         case "no_retention": return { color: "hold", title: `Nothing deletes the processed messages of ${queue}`, detail: text, action: look }
         case "push_maintenance": return { color: "hold", title: "Push maintenance is on", detail: "New messages are kept in files and stored when it ends." }
@@ -119,20 +127,20 @@ function Groups({ groups, more }: { groups: Group[]; more: number }) {
         <h2>How far behind</h2>
         <table class="groups" {...stable.hold}>
             <thead><tr>
-                <th scope="col">Queue</th><th scope="col">Group</th>
+                <th scope="col">Queue</th><th scope="col" class="with-reason">Group</th>
                 <th scope="col" class="n">Waiting</th><th scope="col" class="n rate">In</th><th scope="col" class="n rate">Out</th>
                 <th scope="col" class="axis"><TrackScale /></th>
-                <th scope="col" class="n">Behind</th><th scope="col" class="n">Done in</th>
+                <th scope="col" class="n">Behind</th><th scope="col" class="n done-in">Done in</th>
             </tr></thead>
             <tbody>
                 {stable.items.map(entry => <tr key={JSON.stringify([entry.queue, entry.group])}>
                     <td class="first"><Link data-row to={{ page: "queue", params: { name: entry.queue, group: entry.group ?? undefined } }}>{visibleName(entry.queue)}</Link></td>
-                    <td class="second">{entry.group === null ? <span class="quiet">no group</span> : groupName(entry.group)} {entry.paused && <span class="tag hold">paused</span>}</td>
+                    <td class="second">{entry.group === null ? <span class="quiet">no group</span> : groupName(entry.group)} <ReasonTag of={entry} /></td>
                     <td class="n second-right">{number(entry.waiting)}</td>
                     <td class="n wide rate">{rate(entry.inPerSecond)}</td>
                     <td class="n wide rate">{rate(entry.outPerSecond)}</td>
                     <td class="wide axis">{entry.behindSeconds !== null &&
-                        <Track seconds={entry.behindSeconds} before={entry.behindSeconds10} paused={entry.paused} />}</td>
+                        <Track seconds={entry.behindSeconds} due={entry.dueSeconds} before={entry.behindSeconds10} paused={entry.paused} />}</td>
                     <td class="n first-right">{behind(entry.behindSeconds)}</td>
                     <td class="n quiet wide">{entry.paused ? "" : doneIn(entry)}</td>
                 </tr>)}

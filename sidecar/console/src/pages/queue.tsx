@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks"
 import { change, open, view } from "../address.ts"
-import { type QueuePage as Page, deleteQueue, getQueue } from "../api.ts"
+import { type QueueGroup, type QueuePage as Page, deleteQueue, getQueue } from "../api.ts"
 import { deleteCommands } from "../commands.ts"
-import { behind, count, groupName, number, retention, visible, visibleName } from "../format.ts"
+import { behind, count, duration, groupName, number, retention, visible, visibleName } from "../format.ts"
+import { LATE_SECONDS, REASONS } from "../job-texts.ts"
 import { type Paging, useList, useStableOrder } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
@@ -12,6 +13,7 @@ import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { Choice, FilterLine, TextField } from "../parts/filter.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { ReasonTag } from "../parts/job.tsx"
 import { MoveButton } from "../parts/move-group.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { OptionsForm } from "../parts/queue-options.tsx"
@@ -34,6 +36,7 @@ export function QueuePage() {
             <div class="head">
                 <h1>{visibleName(data.queue)}</h1>
                 <p class="actions">
+                    <Link class="button" to={{ page: "jobs", params: { queue: name } }}>Jobs</Link>
                     <Link class="button" to={{ page: "messages", params: { queue: name } }}>Messages</Link>
                     <Link class="button" to={{ page: "messages", params: { queue: name, push: "new" } }}>Push…</Link>
                     {!options && <button type="button" onClick={() => change({ options: "1" })}>Options</button>}
@@ -54,6 +57,7 @@ export function QueuePage() {
 function About({ page: { total, options }, inPerSecond }: { page: Page; inPerSecond?: number | null }) {
     return <p>
         {inPerSecond != null && `${number(inPerSecond)} messages a second into `}{count(total, "partition")}. {retention(options)}
+        {!!options.rateLimit && ` Each group gets at most ${count(options.rateLimit, "message")} in ${duration(options.ratePeriodSeconds ?? 1)}.`}
         {options.owner && ` Owner ${visible(String(options.owner))}.`}
         {options.runbook && <> Runbook <Runbook text={String(options.runbook)} />.</>}
     </p>
@@ -66,16 +70,16 @@ function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page
     return <section>
         <table class="groups reading" {...stable.hold}>
             <thead><tr>
-                <th scope="col">Group</th><th scope="col" class="n">Waiting</th><th scope="col" class="n rate">In progress</th>
+                <th scope="col" class="with-reason">Group</th><th scope="col" class="n">Waiting</th><th scope="col" class="n rate">In progress</th>
                 <th scope="col" class="axis"><TrackScale /></th><th scope="col" class="n">Behind</th><th scope="col" class="n rate">Dead letters</th>
                 <th scope="col"><span class="unseen">Change</span></th>
             </tr></thead>
             <tbody>{stable.items.map(entry => <tr key={entry.group} class={entry.group === chosen && groups.length > 1 ? "selected" : ""}>
                 <td class="first"><Link data-row aria-current={entry.group === chosen ? "true" : undefined}
-                    to={{ page: "queue", params: { ...params, group: entry.group, band: undefined } }}>{groupName(entry.group)}</Link> {entry.paused && <span class="tag hold">paused</span>}</td>
+                    to={{ page: "queue", params: { ...params, group: entry.group, band: undefined } }}>{groupName(entry.group)}</Link> <ReasonTag of={entry} /></td>
                 <td class="n second-right">{number(entry.waiting)}</td>
                 <td class="n wide rate">{number(entry.inProgress)}</td>
-                <td class="wide axis"><Track seconds={entry.behindSeconds} before={before(entry.group)} paused={entry.paused} /></td>
+                <td class="wide axis"><Track seconds={entry.behindSeconds} due={entry.dueSeconds} before={before(entry.group)} paused={entry.paused} /></td>
                 <td class="n first-right">{behind(entry.behindSeconds)}</td>
                 <td class="n wide rate">{entry.deadLetters > 0 && <Link class="above" to={{ page: "dead-letters", params: { queue, group: entry.group } }}>{number(entry.deadLetters)}</Link>}</td>
                 <td class="n above second"><PauseButton short queue={queue} group={entry.group} paused={entry.paused} changed={reload} /> <MoveButton queue={queue} group={entry.group} done={reload} /></td>
@@ -83,15 +87,29 @@ function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page
         </table>
         {groups.filter(entry => entry.paused && entry.pausedAt).map(entry => <p key={entry.group} class="quiet">
             {groupName(entry.group)} was paused{entry.pausedBy && ` by ${visible(entry.pausedBy)}`} at <At at={entry.pausedAt!} />{entry.pausedReason && `: ${visible(entry.pausedReason)}`}.</p>)}
+        {groups.map(entry => <WhyBehind key={entry.group} queue={queue} of={entry} />)}
         {readOnlyReason() && <p class="quiet">{readOnlyReason()}</p>}
     </section>
 }
 
+/** Says why messages wait for a group, and leads to the page that has the details. */
+function WhyBehind({ queue, of: { group, reason, workers } }: { queue: string; of: QueueGroup }) {
+    if (!reason || reason === "paused") return null
+    const jobs = (show: string, text: string) => <Link to={{ page: "jobs", params: { show, queue, group } }}>{text}</Link>
+    const limit = <Link to={{ page: "queue", params: { name: queue, options: "1" } }}>Change the limit</Link>
+    const next = {
+        no_worker: jobs("workers", "See the workers"), slow: jobs("running", "See what is running"), retry_pause: jobs("retrying", "See the errors"),
+        rate_limit: limit, concurrency_limit: limit,
+    }
+    return <p class="quiet"><b>{groupName(group)}</b>: {REASONS[reason].text}{workers > 0 && ` ${count(workers, "worker")} ${workers === 1 ? "is" : "are"} alive.`} {next[reason]}</p>
+}
+
 /** Answers whether a group is behind in one partition or in all, for any number of partitions. A bar filters the table below. */
-function Bands({ page: { distribution, group }, chosen }: { page: Page; chosen?: string }) {
+function Bands({ page: { distribution, group, groups }, chosen }: { page: Page; chosen?: string }) {
+    const isLate = groups.some(entry => entry.group === group && entry.dueSeconds > LATE_SECONDS)
     const { params } = view.value
     const most = Math.log10(1 + Math.max(...distribution))
-    return <ul class="bands">{distribution.map((n, band) => <li key={band} class={band >= FIRST_BAD_BAND ? "bad" : band ? "late" : ""}>
+    return <ul class="bands">{distribution.map((n, band) => <li key={band} class={isLate && band >= FIRST_BAD_BAND ? "bad" : band ? "late" : ""}>
         <Link aria-current={chosen === String(band) ? "true" : undefined} to={{ page: "queue", params: { ...params, group: group ?? undefined, band: chosen === String(band) ? undefined : String(band) } }}>
             <b>{number(n)}</b><i style={{ "--part": String(n ? Math.max(0.05, Math.log10(1 + n) / most) : 0) }} /><span>{BANDS[band]}</span>
         </Link>

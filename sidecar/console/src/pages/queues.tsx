@@ -31,14 +31,16 @@ export function Queues() {
             </tr></thead>
             <tbody>{stable.items.map(queue => {
                 // The sample has the rates and the past of the groups that are furthest behind.
-                const slowest = sample.value?.groups.find(group => group.queue === queue.name)
+                const groups = sample.value?.groups.filter(group => group.queue === queue.name) ?? []
+                const [slowest] = groups
+                const due = slowest ? Math.max(...groups.map(group => group.dueSeconds)) : queue.behindSeconds ?? 0
                 return <tr key={queue.name}>
                     <td class="first"><Link data-row to={{ page: "queue", params: { name: queue.name } }}>{visibleName(queue.name)}</Link></td>
                     <td class="n wide">{number(queue.groups)}</td>
                     <td class="n second-right">{number(queue.messages.pending)}</td>
                     <td class="n wide rate">{rate(slowest?.inPerSecond)}</td>
                     <td class="n wide rate">{rate(slowest?.outPerSecond)}</td>
-                    <td class="wide axis">{queue.behindSeconds !== null && <Track seconds={queue.behindSeconds} before={slowest?.behindSeconds10 ?? null} paused={!!slowest?.paused} />}</td>
+                    <td class="wide axis">{queue.behindSeconds !== null && <Track seconds={queue.behindSeconds} due={due} before={slowest?.behindSeconds10 ?? null} paused={!!slowest?.paused} />}</td>
                     <td class="n first-right">{behind(queue.behindSeconds)}</td>
                     <td class="n wide">{queue.messages.deadLetter > 0 && number(queue.messages.deadLetter)}</td>
                 </tr>

@@ -1,8 +1,8 @@
 import { useEffect, useRef, useState } from "preact/hooks"
-import uPlot from "uplot"
+import type uPlot from "uplot"
 import { change, view } from "../address.ts"
 import { type Point, getHistory } from "../api.ts"
-import { duration, number, time } from "../format.ts"
+import { duration, momentName, number, time } from "../format.ts"
 import { useLoaded } from "../load.ts"
 import { darkSystem, theme } from "../theme.ts"
 import { Link, Show } from "./basics.tsx"
@@ -57,18 +57,18 @@ function Chart({ title, step, points, lines, format = number }: ChartProps) {
         const color = (selector: string) => getComputedStyle(figure.querySelector(selector)!).color
         const observer = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height: element.clientHeight }))
         let removed = false
-        // The canvas would use another typeface if this one were not loaded yet.
-        document.fonts.load('13px "Source Sans 3"').then(() => {
+        // The library is a third of all script, so pages do not wait for it. The canvas would use another typeface if this one were not loaded yet.
+        Promise.all([import("uplot"), document.fonts.load('13px "Source Sans 3"')]).then(([{ default: Plot }]) => {
             if (removed) return
             const axis = { stroke: () => color("figcaption"), font: '13px "Source Sans 3"', ticks: { show: false } }
             const grid = { stroke: () => getComputedStyle(figure).borderColor, width: 1 }
-            plot.current = new uPlot({
+            plot.current = new Plot({
                 width: element.clientWidth, height: element.clientHeight, legend: { show: false },
                 // The same moment, or the range that the user selects, is marked in all charts.
                 cursor: { sync: { key: "time" }, drag: { dist: SHORTEST_DRAG }, y: false, points: { size: 6 } },
                 scales: { y: { range: (_, _min, max) => [0, Math.max(max * 1.05, 1)] } },
                 axes: [{ ...axis, size: 28, grid: { show: false }, values: (_, moments, _axis, _space, increment) => moments.map(moment => momentName(moment, increment)) },
-                    { ...axis, grid, size: (_, labels) => Math.max(56, ...(labels ?? []).map(label => 12 + 6 * label.length)), values: (_, values) => values.map(value => format(value)) }],
+                    { ...axis, grid, size: (_, labels) => Math.max(56, ...(labels ?? []).map(label => 12 + 6 * label.length)), values: (_, values) => values.map(value => (format === duration && value % 1 ? "" : format(value))) }],
                 series: [{}, ...lines.map((_, line) => ({ stroke: () => color(`.line-${line}`), width: 1.5, points: { show: false } }))],
                 hooks: { setCursor: [({ cursor }) => setPointed(cursor.idx ?? null)], setSelect: [({ cursor, select, posToVal }) => {
                     const moment = (x: number) => new Date(posToVal(x, "x") * 1000).toISOString()
@@ -117,10 +117,4 @@ function dataOf({ step, points, lines }: Pick<ChartProps, "step" | "points" | "l
         rows.push([moment, ...lines.map(([, value]) => value(point))])
     }
     return [rows.map(row => row[0]), ...lines.map((_, line) => rows.map(row => row[line + 1]!))] as uPlot.AlignedData
-}
-
-function momentName(moment: number, increment: number): string {
-    const at = new Date(moment * 1000)
-    const day = at.toLocaleDateString("en-GB", { day: "numeric", month: "short" })
-    return increment >= 24 * HOUR || (at.getHours() === 0 && at.getMinutes() === 0) ? day : at.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" })
 }

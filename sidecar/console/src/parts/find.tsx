@@ -1,10 +1,12 @@
 import { useEffect, useRef, useState } from "preact/hooks"
 import { type View, open, view } from "../address.ts"
-import { RequestError, findMessages, findNames, getDeadLetter, getFailures, getPlan } from "../api.ts"
-import { groupName, number, short, visible, visibleName } from "../format.ts"
+import { RequestError, findJobs, findMessages, findNames, getDeadLetter, getFailures, getPlan } from "../api.ts"
+import { errorText, groupName, number, short, visible, visibleName } from "../format.ts"
+import { jobName } from "../job-texts.ts"
 import { savedViews, saveView } from "../saved-views.ts"
 import { trimmed, typedId } from "../typed.ts"
 import { Link } from "./basics.tsx"
+import { viewOfJob } from "./job.tsx"
 
 interface Result {
     kind: string
@@ -22,7 +24,7 @@ interface Found {
     hint?: string
 }
 
-/** Searches for names that begin with a text, and for ids that are equal to it. Exact matches come first. */
+/** Searches for names that begin with a text, ids that are equal to it, and job types and errors that contain it. Exact matches come first. */
 async function find(text: string): Promise<Found> {
     const nothing = (error: unknown) => {
         // The server answers 404 or 400 if there is no such id.
@@ -31,9 +33,10 @@ async function find(text: string): Promise<Found> {
     }
     const id = typedId(text)
     const fingerprint = text.toLowerCase()
-    const [names, messages, deadLetter, plan, failures] = await Promise.all([
+    const [names, messages, jobs, deadLetter, plan, failures] = await Promise.all([
         findNames(text),
         findMessages(text),
+        findJobs(text).catch(nothing),
         id ? getDeadLetter(id, 0).catch(nothing) : null,
         id ? getPlan(id).catch(nothing) : null,
         FINGERPRINT.test(text) ? getFailures({ fingerprint, status: "all" }).catch(nothing) : null,
@@ -45,12 +48,17 @@ async function find(text: string): Promise<Found> {
             kind: "Message", text: message.transactionId, where: `${visibleName(message.queue)} / ${visibleName(message.partition)} / ${number(message.offset)}`,
             to: { page: "message", params: { partition: message.partitionId, offset: String(message.offset) } },
         })),
+        ...(jobs?.scheduled ?? []).map((job): Result => ({ kind: "Scheduled", text: jobName(job), where: job.queue, to: viewOfJob(job) })),
         ...(deadLetter ? [{ kind: "Dead letter", text: deadLetter.record.transactionId, where: deadLetter.record.queue, to: { page: "dead-letter", params: { id: deadLetter.record.id } } }] : []),
         ...(plan ? [{ kind: "Replay", text: plan.reason, to: { page: "replay", params: { id: plan.planId } } }] : []),
         ...(failures?.failures.length ? [{ kind: "Failure", text: failures.failures[0]!.error ?? fingerprint, to: { page: "dead-letters", params: { fingerprint, status: "all" } } }] : []),
         ...queues.filter(queue => queue.text !== text),
         ...names.groups.map(({ queue, group }): Result => ({ kind: "Group", text: groupName(group), where: queue, to: { page: "queue", params: { name: queue, group } } })),
         ...names.partitions.map(({ queue, partition }): Result => ({ kind: "Partition", text: partition, where: queue, to: { page: "messages", params: { queue, partition } } })),
+        ...(jobs?.schedules ?? []).map(({ queue, name }): Result => ({ kind: "Cron", text: name, where: queue, to: { page: "jobs", params: { show: "cron", queue } } })),
+        ...(jobs?.retrying ?? []).map((job): Result => ({ kind: "Retrying", text: errorText({ job: job.jobType, error: job.error }), where: job.queue, to: viewOfJob(job) })),
+        ...(jobs?.failures ?? []).map(({ queue, group, fingerprint, jobType, error }): Result =>
+            ({ kind: "Failure", text: errorText({ job: jobType, error }), where: queue, to: { page: "dead-letters", params: { queue, group, fingerprint } } })),
     ]
     return { results, hint: messages.complete ? undefined : "The search took too long, so it has left out older messages." }
 }
@@ -100,7 +108,7 @@ export function Find() {
     const views = Object.entries(savedViews.value).filter(([name]) => name.toLowerCase().startsWith(wanted.toLowerCase()))
     const shown = wanted ? found : null
     return <form class="find" role="search" ref={box} onSubmit={submit} onKeyDown={keys}>
-        <input type="search" data-find aria-label="Find a queue, group, message or id" placeholder="Find a queue, group, message or id" autocomplete="off" spellcheck={false}
+        <input type="search" data-find aria-label="Find a queue, group, job, error or id" placeholder="Find a queue, group, job, error or id" autocomplete="off" spellcheck={false}
             value={text} onInput={event => setText(event.currentTarget.value)} />
         <kbd>/</kbd>
         {(shown || views.length > 0) && <div class="found" tabIndex={-1}>

@@ -11,6 +11,7 @@ import { CopyAs } from "./copy-as.tsx"
 const SECTIONS: Record<string, string[]> = {
     People: ["owner", "runbook", "severity", "requireApproval"],
     Retries: ["retryLimit", "retryDelay", "retryBackoff", "retryMaxDelay", "retryJitter", "maxElapsedSeconds", "maxDeliveries", "deadlines"],
+    Limits: ["concurrency", "partitionConcurrency", "rateLimit", "ratePeriodSeconds"],
     "Dead letters": ["deadLetterQueue", "dlqAfterMaxRetries", "deadLetterTo", "deadLetterPayload", "redactionAllow", "deadLetterRules", "autoPauseCount", "autoPauseSeconds"],
     Retention: ["retentionEnabled", "retentionSeconds", "completedRetentionSeconds", "maxWaitTimeSeconds"],
 }
@@ -58,6 +59,7 @@ function Fields({ queue, options, done, schemas }: Parameters<typeof OptionsForm
     return <form class="options" onSubmit={save}>
         {sections.map(([title, names]) => <fieldset key={title}>
             <legend>{title}</legend>
+            {title === "Retries" && <p class="quiet">Workers of the job libraries count attempts and choose pauses themselves, so retryLimit and the delays do not apply to their jobs.</p>}
             {names.filter(name => known.includes(name)).map(name => <OptionField key={name} name={name} schema={schemas[name]!}
                 text={changed[name] ?? textOf(options[name])} change={text => setChanged({ ...changed, [name]: text })} />)}
         </fieldset>)}

@@ -1,4 +1,5 @@
 import { trackPosition } from "../format.ts"
+import { LATE_SECONDS } from "../job-texts.ts"
 
 const TICKS: [number, string][] = [[86400, "1 d"], [3600, "1 h"], [600, "10 min"], [60, "1 min"], [10, "10 s"], [1, "1 s"], [0, "now"]]
 const place = (seconds: number) => ({ "--lag": String(trackPosition(seconds)) })
@@ -7,9 +8,12 @@ const place = (seconds: number) => ({ "--lag": String(trackPosition(seconds)) })
 export const TrackScale = () =>
     <span class="track scale">{TICKS.map(([seconds, name]) => <span key={name} style={place(seconds)}>{name}</span>)}</span>
 
-/** Shows on a logarithmic time axis how far behind a group is: the dot is now, the ring is ten minutes ago. */
-export function Track({ seconds, before, paused }: { seconds: number; before: number | null; paused: boolean }) {
-    const kind = paused ? "hold" : seconds > 300 ? "dead" : ""
+/**
+ * Shows on a logarithmic time axis how far behind a group is: the dot is now, the ring is ten minutes ago. Only the time for
+ * which a message has been `due` makes it red, because a job that runs or waits for its retry is healthy.
+ */
+export function Track({ seconds, due, before, paused }: { seconds: number; due: number; before: number | null; paused: boolean }) {
+    const kind = paused ? "hold" : due > LATE_SECONDS ? "dead" : ""
     return <span class={`track ${kind}`} aria-hidden="true">
         <i class="line" style={place(seconds)} />
         {before !== null && <i class="ring" style={place(before)} />}

@@ -1,0 +1,38 @@
+// Texts about jobs, and about the reason why a consumer group is behind.
+import type { BehindReason, CancelResult, Job, RunResult } from "./api.ts"
+import { shortId, visibleName } from "./format.ts"
+
+/** The overview raises an alarm when a message has been due for longer than this. */
+export const LATE_SECONDS = 300
+
+/** Returns the type of a job, or the id of a message that names none. */
+export const jobName = ({ jobType, transactionId }: Pick<Job, "jobType" | "transactionId">) => visibleName(jobType ?? shortId(transactionId))
+
+export const REASONS: Record<NonNullable<BehindReason>, { tag: string; text: string }> = {
+    paused: { tag: "paused", text: "The group is paused." },
+    no_worker: { tag: "no worker", text: "No worker takes its messages." },
+    slow: { tag: "slow", text: "Its workers do not keep up." },
+    rate_limit: { tag: "rate limit", text: "The rate limit holds its messages back." },
+    concurrency_limit: { tag: "concurrency limit", text: "It runs as many jobs as the queue allows." },
+    retry_pause: { tag: "retry pause", text: "Failed messages wait for their next attempt." },
+}
+
+const UNCHANGED = { done: "has ended already.", unknown: "does not exist any more." }
+
+/** What "Run now" has found, to follow the name of the job. */
+export const RUN_RESULTS: Record<RunResult, string> = {
+    ...UNCHANGED, due: "is due now.", waiting: "was due already, or waits behind another job.", running: "is running already.",
+}
+export const CANCEL_RESULTS: Record<CancelResult, string> = {
+    ...UNCHANGED, cancelled: "is cancelled.", running: "is cancelled. Its worker stops it when it next renews its lease.",
+}
+
+/** Returns the time of day in a zone, such as "Sun 02:30". Returns "" if it is the viewer's own time, or the browser does not know the zone. */
+export function timeInZone(iso: string, timeZone: string): string {
+    const text = (timeZone?: string) => new Date(iso).toLocaleString("en-GB", { weekday: "short", hour: "2-digit", minute: "2-digit", timeZone })
+    try {
+        return text(timeZone) === text() ? "" : text(timeZone)
+    } catch {
+        return ""
+    }
+}

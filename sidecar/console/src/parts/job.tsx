@@ -1,0 +1,110 @@
+import { useState } from "preact/hooks"
+import type { View } from "../address.ts"
+import { type BehindReason, type Job, cancelJob, runJob } from "../api.ts"
+import { jobCommands } from "../commands.ts"
+import { DEFAULT_GROUP, groupName, number, visible, visibleName } from "../format.ts"
+import { CANCEL_RESULTS, LATE_SECONDS, REASONS, RUN_RESULTS, jobName } from "../job-texts.ts"
+import { readOnlyReason } from "../me.ts"
+import { clock } from "../sample.ts"
+import { At, Facts, Link, Problem, Since } from "./basics.tsx"
+import { Confirm } from "./confirm.tsx"
+import { CopyAs } from "./copy-as.tsx"
+import { Traceback } from "./traceback.tsx"
+
+/** A job of the lists, or one that waits for a worker. Only the server knows whether the latter's partition is ordered. */
+export type OpenJob = Job | (Pick<Job, "queue" | "group" | "messageId" | "transactionId" | "jobType"> & { state: "waiting"; ordered?: undefined })
+
+/** Returns the page of a job. A stored job is a message. */
+export const viewOfJob = ({ queue, messageId, partitionId, offset }: Pick<Job, "queue" | "messageId" | "partitionId" | "offset">): View =>
+    (partitionId ? { page: "message", params: { partition: partitionId, offset: String(offset) } } : { page: "job", params: { queue, id: messageId } })
+
+/** Says how long it is until a time, or that it has come. */
+export const Due = ({ at }: { at: string }) => (Date.parse(at) > clock.value ? <>in&nbsp;<Since at={at} /></> : <>due for <Since at={at} /></>)
+
+/** Names the reason why a group is behind. It has a colour only if a person should act. */
+export function ReasonTag({ of: { paused, reason, dueSeconds } }: { of: { paused: boolean; reason: BehindReason; dueSeconds: number } }) {
+    if (paused) return <span class="tag hold">paused</span>
+    // The page may know of a resume before the server's next sample does.
+    return reason && reason !== "paused" ? <span class={`tag ${dueSeconds > LATE_SECONDS ? "dead" : ""}`}>{REASONS[reason].tag}</span> : null
+}
+
+/** Carries out actions on the rows of a list. `Outcome` stands outside the list, because an action can take its row away. */
+export function useOutcome(changed: () => void) {
+    const [outcome, setOutcome] = useState({ text: "", failed: false })
+    const say = (text: string) => {
+        setOutcome({ text, failed: false })
+        changed()
+    }
+    /** Returns the handler of a button. The second click of a double click could hit the row that has moved up. */
+    const onClick = (action: () => Promise<string>) => (event: MouseEvent) => {
+        if (event.detail <= 1) action().then(say, (error: Error) => setOutcome({ text: error.message, failed: true }))
+    }
+    return { say, onClick, outcome: outcome.failed ? <Problem text={outcome.text} /> : <p class="outcome" role="status">{outcome.text}</p> }
+}
+
+/** Returns the buttons "Run now" and "Cancel" for any job, and the element that asks before a cancel and reports results. */
+export function useJobActions(changed: () => void, cancelled?: () => void) {
+    const { say, onClick, outcome } = useOutcome(changed)
+    const [asked, setAsked] = useState<OpenJob | null>(null)
+    const cancel = async (job: OpenJob) => {
+        const result = await cancelJob(job)
+        if (result === "cancelled" && cancelled) cancelled()
+        else say(`${jobName(job)} ${CANCEL_RESULTS[result]}`)
+    }
+    return {
+        buttons: (job: OpenJob) => <>
+            {(job.state === "scheduled" || job.state === "retrying") && <button type="button" disabled={!!readOnlyReason()}
+                onClick={onClick(async () => `${jobName(job)} ${RUN_RESULTS[await runJob(job)]}`)}>Run now</button>}
+            {" "}<button type="button" disabled={!!readOnlyReason() || job.ordered} title={job.ordered ? ORDERED : undefined} onClick={() => setAsked(job)}>Cancel…</button>
+        </>,
+        outcome: <>
+            {outcome}
+            {asked && <Confirm title={`Cancel ${jobName(asked)} on ${visibleName(asked.queue)}`} button="Cancel this job" action={() => cancel(asked)} close={() => setAsked(null)}>
+                <p>
+                    {asked.state === "scheduled" ? "The job is deleted, and no group gets it."
+                        : `${asked.state === "running" ? "Its worker is told to stop, but what it has done stays done. " : ""}The job gets no further attempt${inGroup(asked)}, and becomes no dead letter.`}
+                    {" "}This cannot be undone, and the audit log records it.
+                </p>
+                <Facts of={[["Id", <code>{asked.messageId}</code>]]} />
+                <CopyAs commands={jobCommands(asked, "cancel")} />
+            </Confirm>}
+        </>,
+    }
+}
+
+const ORDERED = "A job of an ordered partition cannot be cancelled."
+
+/** Returns " in billing", or nothing for the default group. */
+export const inGroup = ({ group }: { group: string | null }) => (group === null || group === DEFAULT_GROUP ? "" : ` in ${groupName(group)}`)
+
+export const WorkerLink = ({ job: { queue, worker } }: { job: Job }) => (worker === null ? <span class="quiet">not reported</span>
+    : <Link class="above" to={{ page: "jobs", params: { show: "workers", queue } }}>{visibleName(worker)}</Link>)
+
+const TITLES = { scheduled: "Scheduled", running: "Running", retrying: "Waits for a retry", waiting: "Waits for a worker" }
+
+/** Shows what each group is doing with one job, and offers the actions. */
+export function JobStates({ jobs, changed, cancelled }: { jobs: OpenJob[]; changed: () => void; cancelled?: () => void }) {
+    const { buttons, outcome } = useJobActions(changed, cancelled)
+    return <>
+        {outcome}
+        {jobs.map(job => <section key={job.group} class={`job ${job.state}`}>
+            <div class="head"><h2>{TITLES[job.state]}{inGroup(job)}</h2><p class="actions">{buttons(job)}</p></div>
+            {job.state !== "waiting" && <Attempt job={job} />}
+            {(readOnlyReason() || job.ordered) && <p class="quiet">{readOnlyReason() || ORDERED}</p>}
+        </section>)}
+    </>
+}
+
+const Attempt = ({ job }: { job: Job }) => <>
+    <Facts of={[
+        job.state === "running" ? ["Attempt", number(job.attempt)] : ["Attempts", job.attempt > 0 && `${number(job.attempt)} so far`],
+        ["Since", job.runningSince && <><At at={job.runningSince} />, for <Since at={job.runningSince} /></>],
+        ["Worker", job.state === "running" && <WorkerLink job={job} />],
+        [job.attempt ? "Next attempt" : "Runs", job.dueAt && <><At at={job.dueAt} />, <Due at={job.dueAt} /></>],
+        ["Key", job.timerKey && job.timerKey !== job.messageId && <code>{visibleName(job.timerKey)}</code>],
+        ["Last error", job.error && <span class="error">{visible(job.error)}</span>],
+        ["Failed", job.failedAt && <><At at={job.failedAt} />, <Since at={job.failedAt} /> ago</>],
+    ]} />
+    {job.traceback && <Traceback text={job.traceback} />}
+    {job.state !== "running" && <CopyAs title="Copy “Run now” as" commands={jobCommands(job, "run")} />}
+</>

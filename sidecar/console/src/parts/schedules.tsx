@@ -1,0 +1,53 @@
+import { type Schedule, getSchedules, runSchedule } from "../api.ts"
+import { visible, visibleName } from "../format.ts"
+import { timeInZone } from "../job-texts.ts"
+import { useList } from "../load.ts"
+import { readOnlyReason } from "../me.ts"
+import { At, Link, Show } from "./basics.tsx"
+import { Due, useOutcome } from "./job.tsx"
+import { Pager } from "./pager.tsx"
+
+export function Schedules({ queue }: { queue?: string }) {
+    const loaded = useList("schedules", (after?: string) => getSchedules(queue, after), 5)
+    const { onClick, outcome } = useOutcome(loaded.reload)
+    const run = async (schedule: Schedule) => {
+        await runSchedule(schedule)
+        return `${visibleName(schedule.name)} has one more run, which is due now. Its next run stays as it is.`
+    }
+    return <>
+        {outcome}
+        <Show loaded={loaded}>{({ rows }) => rows.length === 0 ? <p class="empty">There is no schedule. Workers declare theirs when they start, and SQL has <code>queen.schedule</code>.</p>
+            : <table class="jobs">
+                <thead><tr>
+                    <th scope="col">Schedule</th><th scope="col">Queue</th><th scope="col">Repeats</th><th scope="col">Next run</th><th scope="col">Last run</th>
+                    <th scope="col"><span class="unseen">Actions</span></th>
+                </tr></thead>
+                <tbody>{rows.map(schedule => <tr key={JSON.stringify([schedule.queue, schedule.name])}>
+                    <td class="first name">
+                        <b>{visibleName(schedule.name)}</b>
+                        {schedule.jobType && schedule.jobType !== schedule.name && <small>{visibleName(schedule.jobType)}</small>}
+                        {schedule.lastError && <p class="dead">{visible(schedule.lastError)}</p>}
+                    </td>
+                    <td class="first-right name">{visibleName(schedule.queue)}</td>
+                    <td class="across"><code>{visible(schedule.cron)}</code><small>{visible(schedule.timeZone)}</small></td>
+                    <td class="across" data-label="Next run">
+                        <At at={schedule.nextRunAt} />, <Due at={schedule.nextRunAt} /><InZone at={schedule.nextRunAt} of={schedule} />
+                        {schedule.runsLeft === 1 && <small>the last one, unless it is declared again</small>}
+                    </td>
+                    <td class="across" data-label="Last run">{schedule.lastRunAt ? <>
+                        <Link to={{ page: "job", params: { queue: schedule.queue, id: schedule.lastMessageId ?? undefined } }}><At at={schedule.lastRunAt} /></Link>
+                        <InZone at={schedule.lastRunAt} of={schedule} />
+                    </> : <span class="quiet">none yet</span>}</td>
+                    <td class="n across buttons"><button type="button" disabled={!!readOnlyReason()} onClick={onClick(() => run(schedule))}>Run now</button></td>
+                </tr>)}</tbody>
+            </table>}</Show>
+        <Pager of={loaded} />
+        {!!loaded.data?.rows.length && <p class="quiet">The next run comes first. Times are in your zone, {Intl.DateTimeFormat().resolvedOptions().timeZone}.
+            In SQL, the list is <code>queen.schedules</code>, and the button <code>queen.run_schedule</code>. {readOnlyReason()}</p>}
+    </>
+}
+
+function InZone({ at, of: { timeZone } }: { at: string; of: Schedule }) {
+    const there = timeInZone(at, timeZone)
+    return there ? <small>{there} in {visible(timeZone)}</small> : null
+}
