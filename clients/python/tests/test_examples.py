@@ -163,7 +163,8 @@ def test_the_fastapi_project_works(copy: Callable[..., Project]) -> None:
             response = client.post("http://localhost/customers", json={"email": "ada@example.com", "name": "Ada"})
         project.wait_for(lambda: "Welcome, Ada!" in project.log)
         project.database.execute("SELECT queen.run_schedule('reports', 'count_customers')")
-        project.wait_for(lambda: "Customers: 1" in project.log)
+        customers = value(project.database, "SELECT count(*) FROM customer")
+        project.wait_for(lambda: f"Customers: {customers}" in project.log)
     assert value(project.database, "SELECT credit FROM customer WHERE id = %s", response.json()) == 500
     project.check_defaults_of_commands("welcomes")
 
