@@ -12,7 +12,7 @@ PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help console console-packages python-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
+.PHONY: help console console-packages python-packages typescript-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
 .PHONY: assert-prerequisites lint-prerequisites
 
@@ -94,6 +94,14 @@ target/python/bin/pytest: clients/python/pyproject.toml
 	python3 -m venv --clear target/python
 	target/python/bin/pip install -q --disable-pip-version-check --editable 'clients/python[test]'
 
+# Installs the packages that check and test the package for jobs in TypeScript, and compiles it and its tests.
+typescript-packages: clients/typescript/node_modules/.package-lock.json
+	@scripts/node.sh
+	cd clients/typescript && rm -rf dist build && PATH="$(CURDIR)/target/node/bin:$$PATH" npm run --silent build:tests
+clients/typescript/node_modules/.package-lock.json: clients/typescript/package-lock.json
+	@scripts/prerequisites.sh node
+	cd clients/typescript && npm ci --loglevel=error --ignore-scripts --no-audit --no-fund
+
 pictures: install console-packages ## take the manual's pictures of the web console
 	@scripts/prerequisites.sh chromium
 	$(CARGO) build --release -p queen-sidecar
@@ -111,14 +119,14 @@ prerequisites:
 
 test-prerequisites:
 	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx
-	@$(MAKE) --silent console-packages python-packages
+	@$(MAKE) --silent console-packages python-packages typescript-packages
 
 assert-prerequisites:
 	@scripts/prerequisites.sh python bzip2
 
 lint-prerequisites:
 	@scripts/prerequisites.sh python node shellcheck
-	@$(MAKE) --silent python-packages target/biome/$(BIOME_VERSION)
+	@$(MAKE) --silent python-packages clients/typescript/node_modules/.package-lock.json target/biome/$(BIOME_VERSION)
 
 target/biome/$(BIOME_VERSION):
 	npm install --prefix target/biome --silent --ignore-scripts --no-audit --no-fund @biomejs/biome@$(BIOME_VERSION)

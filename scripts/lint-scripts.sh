@@ -41,5 +41,6 @@ mypy=("$python/mypy" --no-error-summary --cache-dir "$PWD/target/mypy")
 (cd examples/django && "${mypy[@]}" --strict --ignore-missing-imports --allow-subclassing-any .) || status=1
 # One at a time, because scripts in different folders may have the same name.
 for file in "${python_source[@]}"; do "${mypy[@]}" --strict --follow-imports=silent "$file" || status=1; done
+(cd clients/typescript && node_modules/.bin/tsc --noEmit) || status=1
 if [ ${#web[@]} != 0 ]; then target/biome/node_modules/.bin/biome lint --error-on-warnings "${web[@]}" || status=1; fi
 exit $status

@@ -1,0 +1,147 @@
+// What a function can learn and do about its job.
+
+import { type Database, fetchText, queryOf } from "./database.js";
+import { LeaseLostError } from "./errors.js";
+import { isUuid } from "./input.js";
+import type { Envelope, Message } from "./message.js";
+
+/** An attempt to run a job. */
+export interface Context {
+  /** The same in all attempts. */
+  readonly id: string;
+  readonly name: string;
+  readonly queue: string;
+  /** From 1. */
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  /** Whether the job becomes a dead letter if this attempt fails. */
+  readonly isLastAttempt: boolean;
+  /** How often the job was deferred. */
+  readonly deferrals: number;
+  readonly enqueuedAt: Date;
+  readonly correlationId: string | undefined;
+  readonly headers: Readonly<Record<string, unknown>>;
+  /**
+   * Aborts when the attempt is over: at its `timeout`, when the job is cancelled or its lease is lost, and at the end of
+   * a stopping worker's `grace`. What the function returns afterwards does not complete the job.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Aborts with `signal`, but also as soon as the worker begins to stop. A function that then throws its reason gives
+   * the job back without a failed attempt. One that returns has completed the job.
+   */
+  readonly stopping: AbortSignal;
+  /**
+   * Completes the job in your transaction, so that both are committed together. Without a commit, the job runs again.
+   * Throws a `LeaseLostError` if another worker may run the job, or if it was cancelled.
+   */
+  readonly complete: (transaction: Database) => Promise<void>;
+  /**
+   * Returns whether no committed transaction has called this for the job in this consumer group before. Returns false
+   * also if a person replays a job that was done.
+   */
+  readonly firstTime: (transaction: Database) => Promise<boolean>;
+}
+
+const COMPLETE = `SELECT (success AND NOT noop)::text AS result
+  FROM queen.ack($1::text::uuid, $2::text, lease_id => $3::text::uuid)`;
+
+const FIRST_TIME = "SELECT queen.process_once($1::text, $2::text::uuid, consumer_group => $3::text)::text AS result";
+
+/** Creates its signal only on demand, because that costs more than a job that does nothing. */
+export class LazyAbort {
+  reason: Error | undefined;
+  #controller: AbortController | undefined;
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.reason) this.#controller.abort(this.reason);
+    return this.#controller.signal;
+  }
+
+  abort(reason: Error): void {
+    this.reason ??= reason;
+    this.#controller?.abort(this.reason);
+  }
+}
+
+/** What the worker and a function know of each other. */
+export class Control {
+  readonly ending = new LazyAbort();
+  readonly stopping = new LazyAbort();
+  /** Whether the function has called `complete`. */
+  isCompleted = false;
+
+  /** `onComplete` learns that a transaction of the function holds the job. */
+  constructor(readonly onComplete?: () => void) {}
+
+  end(reason: Error): void {
+    this.ending.abort(reason);
+    this.stopping.abort(reason);
+  }
+}
+
+export class Attempt implements Context {
+  readonly id: string;
+  readonly name: string;
+  readonly queue: string;
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  readonly isLastAttempt: boolean;
+  readonly deferrals: number;
+  readonly enqueuedAt: Date;
+  readonly correlationId: string | undefined;
+  readonly headers: Record<string, unknown>;
+  readonly #control: Control;
+  readonly #delivery: { message: Message; group: string } | undefined;
+
+  /** In a test, there is no delivery. */
+  constructor(
+    envelope: Envelope,
+    queue: string,
+    maxAttempts: number,
+    control: Control,
+    delivery?: { message: Message; group: string },
+  ) {
+    this.id = envelope.id;
+    this.name = envelope.name;
+    this.queue = queue;
+    this.attempt = envelope.attempt;
+    this.maxAttempts = maxAttempts;
+    this.isLastAttempt = envelope.attempt >= maxAttempts;
+    this.deferrals = envelope.deferrals;
+    this.enqueuedAt = new Date(envelope.enqueuedAtMs);
+    this.correlationId = envelope.correlationId;
+    this.headers = envelope.headers;
+    this.#control = control;
+    this.#delivery = delivery;
+  }
+
+  get signal(): AbortSignal {
+    return this.#control.ending.signal;
+  }
+
+  get stopping(): AbortSignal {
+    return this.#control.stopping.signal;
+  }
+
+  readonly complete = async (transaction: Database): Promise<void> => {
+    const query = queryOf(transaction);
+    if (!this.#delivery) return;
+    const { partitionId, transactionId, leaseId } = this.#delivery.message;
+    if ((await fetchText(query, COMPLETE, [partitionId, transactionId, leaseId])) !== "true") {
+      throw new LeaseLostError("the lease of the job has ended, so another worker may run it; roll back");
+    }
+    this.#control.isCompleted = true;
+    this.#control.onComplete?.();
+  };
+
+  readonly firstTime = async (transaction: Database): Promise<boolean> => {
+    const query = queryOf(transaction);
+    if (!this.#delivery) return true;
+    const { message, group } = this.#delivery;
+    // A replay names the job's first message in a header, which producers also use otherwise.
+    const cause = /^(dlq|repair):/.test(message.transactionId) ? this.headers["x-causation-id"] : undefined;
+    return (await fetchText(query, FIRST_TIME, [this.name, isUuid(cause) ? cause : message.id, group])) === "true";
+  };
+}

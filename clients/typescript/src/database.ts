@@ -1,0 +1,59 @@
+// Runs a statement on a connection of the library's user, without importing the user's driver.
+
+import { isObject } from "./input.js";
+
+/** Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows as objects. */
+export type Query = (text: string, values: string[]) => PromiseLike<unknown>;
+
+/** A client, pool or transaction of `pg`, postgres.js, Drizzle or Kysely, or a function for any other driver. */
+export type Database =
+  | { query(text: string, values: string[]): PromiseLike<unknown> }
+  | { unsafe(text: string, values: string[]): PromiseLike<unknown> }
+  | { execute(query: never): PromiseLike<unknown>; selectDistinctOn: unknown }
+  | { executeQuery(query: never): PromiseLike<unknown> }
+  | Query;
+
+type Methods = Partial<Record<string, (...values: unknown[]) => PromiseLike<unknown>>>;
+
+export function queryOf(database: Database): Query {
+  const { unsafe, query, execute, selectDistinctOn, executeQuery } = (database ?? {}) as Methods;
+  // The `sql` of postgres.js is a function, too.
+  if (typeof unsafe === "function") return (text, values) => unsafe.call(database, text, values);
+  if (typeof database === "function") return database;
+  if (typeof executeQuery === "function") {
+    // What Kysely's `CompiledQuery.raw` returns.
+    return (sql, parameters) => {
+      const node = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
+      return executeQuery.call(database, { sql, parameters, query: node, queryId: { queryId: "queen-jobs" } });
+    };
+  }
+  if (typeof execute === "function" && selectDistinctOn) {
+    // An `SQLWrapper` of Drizzle.
+    return (sql, params) => execute.call(database, { getSQL: () => ({ toQuery: () => ({ sql, params }) }) });
+  }
+  if (typeof query === "function") return (text, values) => query.call(database, text, values);
+  throw new TypeError(
+    "the first argument must be a client, pool or transaction of pg, postgres.js, Drizzle or Kysely, or a function " +
+      `(text, values) => rows${database instanceof Promise ? "; this is a promise, so await it" : ""}`,
+  );
+}
+
+/**
+ * Returns the column `result` of a statement that has this many rows.
+ *
+ * Parameters and results are `text`, which no driver converts. postgres.js would encode a `jsonb` a second time.
+ */
+export async function fetchTexts(query: Query, text: string, values: string[], length: number): Promise<string[]> {
+  const answer = await query(text, values);
+  const rows = isObject(answer) ? answer.rows : answer;
+  // A plugin may have changed the name of the column.
+  const results = Array.isArray(rows) ? Array.from(rows, (row) => Object.values(row ?? {})[0]) : undefined;
+  if (results?.length === length && results.every((result) => typeof result === "string")) return results;
+  throw new TypeError(
+    "the database has not returned the rows of the statement; a function must return a promise of them",
+  );
+}
+
+export async function fetchText(query: Query, text: string, values: string[]): Promise<string> {
+  return (await fetchTexts(query, text, values, 1))[0] as string;
+}

@@ -1,0 +1,36 @@
+// What a function throws to choose its result. Anything else that it throws is a failed attempt.
+
+import { type Duration, knownOptions, optional, seconds } from "./input.js";
+
+/** The attempt has failed. `delay` is the pause before the next one, instead of that of the job's `retry`. */
+export class JobError extends Error {
+  override name = "JobError";
+  readonly delaySeconds: number | undefined;
+
+  constructor(message: string, options: { delay?: Duration | undefined; cause?: unknown } = {}) {
+    super(message, options);
+    knownOptions("JobError", options, ["delay", "cause"]);
+    this.delaySeconds = optional("delay", options.delay, seconds);
+  }
+}
+
+/** Trying again cannot help, so the job becomes a dead letter at once. */
+export class Fatal extends Error {
+  override name = "Fatal";
+}
+
+/** The job has not failed, but must wait. This does not count as an attempt. */
+export class Deferred extends Error {
+  override name = "Deferred";
+  readonly delaySeconds: number;
+
+  constructor(reason: string, options: { delay: Duration }) {
+    super(reason);
+    this.delaySeconds = seconds("delay", options?.delay);
+  }
+}
+
+/** Another worker may run the job, or it was cancelled. Let your transaction roll back. */
+export class LeaseLostError extends Error {
+  override name = "LeaseLostError";
+}

@@ -1,0 +1,13 @@
+export type { Context } from "./context.js";
+export type { Database, Query } from "./database.js";
+export type { Cancelled, EnqueueOptions, JobState, Priority } from "./enqueue.js";
+export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
+export type { Duration } from "./input.js";
+export type { AnyJob, CronOptions, GroupOption, Handler, Job, JobOptions, Schedule } from "./job.js";
+export { job } from "./job.js";
+export type { Logger } from "./log.js";
+export type { RetryOptions } from "./retry.js";
+export { PayloadError, type Schema } from "./schema.js";
+export type { ConnectionOptions } from "./servers.js";
+export type { WorkerOptions } from "./settings.js";
+export { Worker } from "./worker.js";

@@ -1,0 +1,55 @@
+// Writes JSON that reads back as the same value. Errors name the place of a value, and never quote it.
+
+import { isStorable } from "./input.js";
+
+/** Returns JSON that `jsonb` accepts. Members that are `undefined` are left out, as if they were missing. */
+export function encode(name: string, value: unknown): string {
+  check(value, [name], []);
+  return JSON.stringify(value);
+}
+
+function check(value: unknown, path: (string | number)[], parents: object[]): void {
+  const problem = problemOf(value, parents);
+  if (problem) throw new TypeError(`a job cannot store \`${path.join(".")}\`: it is ${problem}`);
+  if (typeof value !== "object" || value === null) return;
+  parents.push(value);
+  for (const [key, member] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
+    if (typeof key === "string") {
+      if (member === undefined) continue;
+      check(key, path, parents);
+    }
+    path.push(key);
+    check(member, path, parents);
+    path.pop();
+  }
+  parents.pop();
+}
+
+function problemOf(value: unknown, parents: object[]): string | undefined {
+  switch (typeof value) {
+    case "boolean":
+      return undefined;
+    case "string":
+      return isStorable(value) ? undefined : "a string with NUL or half a surrogate pair";
+    case "number":
+      return Number.isFinite(value) ? undefined : "NaN or infinite, which JSON would turn into null";
+    case "bigint":
+      return "a BigInt; convert it with String()";
+    case "undefined":
+      return "undefined, which JSON would turn into null";
+    case "object":
+      return value === null ? undefined : problemOfObject(value, parents);
+    default:
+      return `a ${typeof value}`;
+  }
+}
+
+function problemOfObject(value: object, parents: object[]): string | undefined {
+  if (parents.includes(value)) return "circular";
+  if (Array.isArray(value)) return undefined;
+  // Plain objects of another realm, such as Jest's, have another Object.prototype.
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === null || Object.getPrototypeOf(prototype) === null) return undefined;
+  if (value instanceof Date) return "a Date, which would come back as a string; convert it with toISOString()";
+  return `an instance of ${prototype.constructor?.name || "a class"}; convert it to a plain object or an array`;
+}

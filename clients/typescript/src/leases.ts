@@ -1,0 +1,115 @@
+// The jobs that a worker holds: renews their leases, and interrupts those whose lease is over.
+
+import type { Connection } from "./connection.js";
+import type { Control } from "./context.js";
+import { LeaseLostError } from "./errors.js";
+import type { Logger } from "./log.js";
+import type { Envelope, Message } from "./message.js";
+import { type Settlement, summary } from "./policy.js";
+import { RENEW } from "./statements.js";
+import { Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
+
+/** A message that this worker has taken and not settled. */
+export interface Held {
+  readonly message: Message;
+  /** Missing if the message is not a job. */
+  readonly envelope: Envelope | undefined;
+  readonly control: Control;
+  /** The number of messages with which its lease began. */
+  readonly leaseSize: number;
+  /** The earliest time at which the lease can end. */
+  expiresAt: number;
+  settlement: Settlement | undefined;
+}
+
+export class Leases {
+  /** By the id of the message. */
+  readonly held = new Map<string, Held>();
+  /** Rings when a job may have made room for another. */
+  readonly changed = new Bell();
+
+  constructor(
+    readonly connection: Connection,
+    readonly seconds: number,
+    private readonly logger: Logger,
+  ) {}
+
+  /** Holds a message, instead of an earlier delivery of it. */
+  add(held: Held): void {
+    const earlier = this.held.get(held.message.id);
+    if (earlier) this.drop(earlier, "it was delivered again");
+    this.held.set(held.message.id, held);
+  }
+
+  has(held: Held): boolean {
+    return this.held.get(held.message.id) === held;
+  }
+
+  /** Stops renewing the lease for a message. */
+  remove(held: Held): void {
+    if (!this.has(held)) return;
+    this.held.delete(held.message.id);
+    this.changed.ring();
+  }
+
+  ids(): string[] {
+    return [...new Set(this.leased().map((held) => held.message.leaseId))];
+  }
+
+  /** Renews the leases three times in their duration. */
+  async renew(closed: AbortSignal): Promise<void> {
+    let pause = this.seconds / 3;
+    while (await sleep(pause, closed)) {
+      try {
+        await this.renewOnce();
+        pause = this.seconds / 3;
+      } catch (error) {
+        if (!closed.aborted) this.logger.warn(`cannot renew leases: ${summary(error)}`);
+        pause = Math.min(RETRY_PAUSE, this.seconds / 6);
+      }
+    }
+  }
+
+  /** Interrupts the jobs whose lease has run out without an answer from the database. */
+  async watchClock(closed: AbortSignal): Promise<void> {
+    let pause: number;
+    do {
+      pause = this.seconds / 3;
+      for (const held of this.leased()) {
+        const left = held.expiresAt - now();
+        if (left > 0) pause = Math.min(pause, left);
+        else if (!held.settlement) this.drop(held, "its lease could not be renewed in time");
+      }
+    } while (await sleep(pause, closed));
+  }
+
+  /** A job that its function has completed is no longer in the lease, but the function may go on. */
+  private leased(): Held[] {
+    return [...this.held.values()].filter((held) => !held.control.isCompleted);
+  }
+
+  private async renewOnce(): Promise<void> {
+    const asked = this.leased();
+    if (asked.length === 0) return;
+    const { rows, sentAt } = await this.connection.fetch(RENEW, [this.ids(), this.seconds]);
+    const renewed = new Set<string>();
+    for (const [lease, partition, first, last] of rows) {
+      for (let offset = Number(first); offset <= Number(last); offset++) renewed.add(`${lease} ${partition} ${offset}`);
+    }
+    for (const held of asked) {
+      const { leaseId, partitionId, offset } = held.message;
+      if (renewed.has(`${leaseId} ${partitionId} ${offset}`)) held.expiresAt = sentAt + this.seconds;
+      else if (!held.settlement && !held.control.isCompleted)
+        this.drop(held, "its lease has ended, or it was cancelled");
+    }
+  }
+
+  /** Gives up a message that another worker may get, or that was cancelled. */
+  private drop(held: Held, cause: string): void {
+    if (!this.has(held)) return;
+    this.remove(held);
+    if (held.settlement) return;
+    this.logger.warn(`job ${held.envelope?.id ?? held.message.id} is interrupted: ${cause}`);
+    held.control.end(new LeaseLostError(`the job is interrupted: ${cause}`));
+  }
+}

@@ -1,0 +1,230 @@
+// The loop of a worker. It takes as many jobs as can start at once. Whichever way a job ends, it gets one settlement,
+// unless the worker has lost its lease.
+
+import { CLEANUP_TIME, runAttempt } from "./attempt.js";
+import { Connection, isLasting, sqlState } from "./connection.js";
+import { Control } from "./context.js";
+import type { Declared } from "./declare.js";
+import { type Held, Leases } from "./leases.js";
+import { countByLease, type Message, readJob } from "./message.js";
+import { GIVEN_BACK, summary } from "./policy.js";
+import type { Servers } from "./servers.js";
+import type { Settings } from "./settings.js";
+import { Settler } from "./settler.js";
+import { messageOf, TAKE, TAKE_ONE_BY_ONE, WAIT } from "./statements.js";
+import { Turns } from "./turns.js";
+import { aborted, after, now, RETRY_PAUSE, sleep } from "./waiting.js";
+
+/** The seconds of one wait for messages. An idle worker notices a dead connection only after that. */
+const WAIT_TIME = 5;
+
+/** The seconds in which a stopping worker tries to settle its jobs after `grace`. */
+const SETTLE_TIME = 6;
+
+/** The worker takes no jobs while this many times its concurrency are not settled: they would run again after a crash. */
+const MAX_UNSETTLED = 16;
+
+/**
+ * A job that was lost with its worker more than `SUSPECT_LOSSES` times may kill this process, too. The worker then takes
+ * no other jobs for `SUSPECT_TIME` seconds, or until the job is settled. Otherwise the same jobs would be lost with it
+ * again and again, and become dead letters like it.
+ */
+const SUSPECT_LOSSES = 2;
+const SUSPECT_TIME = 5;
+
+const QUERY_CANCELED = "57014";
+
+export class Loop {
+  readonly leases: Leases;
+  /** The jobs that take a place. A function does until it returns, even without a lease. */
+  readonly running = new Set<Held>();
+  readonly #taking: Connection;
+  readonly #settler: Settler;
+  readonly #turns: Turns;
+  /** The queues whose last pop has failed, and when to ask them again. */
+  readonly #paused = new Map<string, number>();
+  /**
+   * Whether each message gets a lease of its own in all queues. This is needed if a partition may be ordered, where
+   * completing a job also completes the earlier jobs of its lease. It is also needed once a function has completed its
+   * job, because the transaction of such a function makes the other messages of its lease wait.
+   */
+  #hasOwnLeases: boolean;
+  #isWaiting = false;
+  #suspect: string | undefined;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly declared: Declared,
+    servers: Servers,
+    private readonly stop: AbortSignal,
+  ) {
+    const settling = new Connection(servers, settings.lease, { renewsLeases: true });
+    this.#taking = new Connection(servers, settings.lease);
+    this.#taking.siblings = [settling];
+    settling.siblings = [this.#taking];
+    this.leases = new Leases(settling, settings.lease, settings.logger);
+    this.#settler = new Settler(this.leases, settings.group, settings.logger);
+    this.#turns = new Turns(settings.queues, settings.rankedQueues, settings.concurrency);
+    this.#hasOwnLeases = !declared.isChecked;
+  }
+
+  /** Runs jobs until the worker has stopped. */
+  async run(): Promise<void> {
+    const closing = new AbortController();
+    const { signal: closed } = closing;
+    const taker = this.#takeJobs();
+    const keepers = [this.#settler.run(closed), this.leases.renew(closed), this.leases.watchClock(closed)];
+    await aborted(this.stop);
+    await this.#end(taker);
+    closing.abort();
+    await Promise.all([this.#taking.close(), this.leases.connection.close()]);
+    await Promise.all([taker, ...keepers]);
+  }
+
+  /** Waits for the running jobs, gives back those that do not end in time, and settles all. */
+  async #end(taker: Promise<void>): Promise<void> {
+    const { changed, held, connection } = this.leases;
+    const graceEndsAt = now() + this.settings.grace;
+    const reason = new DOMException("the worker stops", "AbortError");
+    let isTaking = true;
+    void taker.then(() => {
+      isTaking = false;
+      changed.ring();
+    });
+    changed.ring();
+    for (const one of this.running) one.control.stopping.abort(reason);
+    await this.#stopTaking();
+    await changed.until(() => this.running.size === 0, graceEndsAt - now());
+    for (const one of this.running) one.control.end(reason);
+    await changed.until(() => this.running.size === 0, CLEANUP_TIME);
+    for (const one of this.running) {
+      // The broker would wait for the transaction in which the function has completed its job.
+      if (one.control.isCompleted) this.leases.remove(one);
+      else this.#settler.add(one, GIVEN_BACK);
+    }
+    const limit = Math.max(SETTLE_TIME, Math.min(graceEndsAt - now(), this.settings.lease));
+    // This leaves time for a second connection.
+    connection.shortenDeadline(limit / 2);
+    await changed.until(() => !isTaking && held.size === 0, limit);
+    if (held.size > 0) {
+      this.settings.logger.warn(`${held.size} jobs are not settled; other workers get them when their leases end`);
+    }
+  }
+
+  /** A running pop may finish, so that the worker can give its messages back. */
+  async #stopTaking(): Promise<void> {
+    if (this.#isWaiting || !this.#taking.isBusy) {
+      await this.#taking.cancelStatement();
+      await this.#taking.close();
+    } else {
+      this.#taking.shortenDeadline(SETTLE_TIME / 2);
+    }
+  }
+
+  async #takeJobs(): Promise<void> {
+    while (!this.stop.aborted) {
+      let places = this.#freePlaces();
+      if (places <= 0) {
+        await this.leases.changed.wait();
+        continue;
+      }
+      for (const queue of this.#turns.order()) {
+        if ((this.#paused.get(queue) ?? 0) > now()) continue;
+        places = Math.min(places - (await this.#take(queue, places)), this.#freePlaces());
+        if (places <= 0 || this.stop.aborted) break;
+      }
+      if (places > 0 && !this.stop.aborted) await this.#wait();
+      // Jobs that end at once make room for one large pop, instead of a small and a large one.
+      else await new Promise(setImmediate);
+    }
+  }
+
+  #freePlaces(): number {
+    const { held } = this.leases;
+    const { concurrency } = this.settings;
+    if ((this.#suspect && held.has(this.#suspect)) || held.size >= MAX_UNSETTLED * concurrency) return 0;
+    return concurrency - this.running.size;
+  }
+
+  /** Starts at most this many jobs of a queue, and returns their number. */
+  async #take(queue: string, places: number): Promise<number> {
+    const { group, lease, queues, logger } = this.settings;
+    const sql = this.#hasOwnLeases || this.declared.orderedQueues.has(queue) ? TAKE_ONE_BY_ONE : TAKE;
+    const { rows, sentAt } = await this.#taking.fetch(sql, [queue, group, lease, places]).catch((error) => {
+      if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${summary(error)}`);
+      const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
+      for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
+      return { rows: [], sentAt: 0 };
+    });
+    this.#turns.record(queue, places, rows.length);
+    const messages = rows.map((row) => messageOf(queue, row));
+    const sizes = countByLease(messages);
+    for (const message of messages) this.#start(message, sentAt + lease, sizes.get(message.leaseId) ?? 0);
+    return rows.length;
+  }
+
+  /** Waits until one of the queues may have a message, or the pause of one is over. */
+  async #wait(): Promise<void> {
+    const { group, logger } = this.settings;
+    const begun = now();
+    for (const [queue, until] of this.#paused) if (until <= begun) this.#paused.delete(queue);
+    const queues = this.settings.queues.filter((queue) => !this.#paused.has(queue));
+    const limit = Math.min(begun + WAIT_TIME, ...this.#paused.values()) - begun;
+    if (queues.length === 0) {
+      await sleep(limit, this.stop);
+      return;
+    }
+    this.#isWaiting = true;
+    try {
+      await this.#taking.callWaiting(WAIT, [queues, group, Math.ceil(limit * 1000)], limit);
+    } catch (error) {
+      // A `statement_timeout` only ends the wait early.
+      if (sqlState(error) !== QUERY_CANCELED && !this.stop.aborted) {
+        logger.warn(`cannot wait for messages: ${summary(error)}`);
+        await sleep(RETRY_PAUSE, this.stop);
+      }
+    } finally {
+      this.#isWaiting = false;
+    }
+  }
+
+  #start(message: Message, expiresAt: number, leaseSize: number): void {
+    const control = new Control(this.#useOwnLeases);
+    const held: Held = { message, envelope: readJob(message), control, leaseSize, expiresAt, settlement: undefined };
+    this.leases.add(held);
+    if (this.stop.aborted) {
+      this.#settler.add(held, GIVEN_BACK);
+      return;
+    }
+    if (message.deliveries > message.failures + SUSPECT_LOSSES) {
+      this.#suspect = message.id;
+      after(SUSPECT_TIME, () => {
+        if (this.#suspect === message.id) this.#suspect = undefined;
+        this.leases.changed.ring();
+      }).unref();
+    }
+    this.running.add(held);
+    void this.#runJob(held);
+  }
+
+  readonly #useOwnLeases = (): void => {
+    this.#hasOwnLeases = true;
+  };
+
+  async #runJob(held: Held): Promise<void> {
+    try {
+      const settlement = await runAttempt(held, this.settings);
+      // In an ordered partition, a deferral would count towards `maxDeliveries`.
+      const isDeferred = settlement.status === "retry" && settlement.delay !== undefined;
+      const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);
+      this.#settler.add(held, isReleased ? { ...settlement, status: "release" } : settlement);
+    } catch (error) {
+      // This counts as a delivery, so the job cannot come back for ever.
+      this.leases.remove(held);
+      this.settings.logger.error(`message ${held.message.id} is delivered again, because of ${summary(error)}`);
+    } finally {
+      this.running.delete(held);
+      this.leases.changed.ring();
+    }
+  }
+}

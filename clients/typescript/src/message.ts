@@ -1,0 +1,78 @@
+// Reads a message as a job. docs/guides/jobs.md describes the format.
+
+import { isObject, isUuid } from "./input.js";
+
+/** A row of a pop. */
+export interface Message {
+  id: string;
+  queue: string;
+  partitionId: string;
+  offset: number;
+  transactionId: string;
+  leaseId: string;
+  body: string;
+  headers: string | null;
+  failures: number;
+  deferrals: number;
+  /** Including this one, but not those after which the job was deferred. */
+  deliveries: number;
+  storedAtMs: number;
+  poppedAtMs: number;
+}
+
+export interface Envelope {
+  id: string;
+  name: string;
+  payload: unknown;
+  attempt: number;
+  deferrals: number;
+  enqueuedAtMs: number;
+  correlationId: string | undefined;
+  headers: Record<string, unknown>;
+}
+
+type Stored = Pick<Message, "id" | "body" | "headers" | "failures" | "deferrals" | "storedAtMs">;
+
+/** Returns `undefined` if the message is not a job. */
+export function readJob(message: Stored): Envelope | undefined {
+  const body = parse(message.body);
+  if (!isObject(body) || typeof body.job_type !== "string" || !("payload" in body)) return undefined;
+  const id = body.job_id ?? message.id;
+  const attempt = body.attempt ?? 1;
+  const deferrals = body.deferrals ?? 0;
+  const enqueuedAtMs = body.enqueued_at_ms ?? message.storedAtMs;
+  const correlationId = body.correlation_id ?? undefined;
+  if (id !== message.id && !isUuid(id)) return undefined;
+  if (!isWhole(attempt) || !isWhole(deferrals) || !isWhole(enqueuedAtMs)) return undefined;
+  if (correlationId !== undefined && typeof correlationId !== "string") return undefined;
+  const headers = message.headers === null ? undefined : parse(message.headers);
+  return {
+    id: id as string,
+    name: body.job_type,
+    payload: body.payload,
+    // The broker counts the failures of this message. The body has the attempts of earlier messages for the job.
+    attempt: Math.max(1, attempt) + message.failures,
+    deferrals: deferrals + message.deferrals,
+    enqueuedAtMs,
+    correlationId,
+    headers: isObject(headers) ? headers : {},
+  };
+}
+
+export function countByLease(messages: readonly Message[]): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const { leaseId } of messages) counts.set(leaseId, (counts.get(leaseId) ?? 0) + 1);
+  return counts;
+}
+
+function isWhole(value: unknown): value is number {
+  return Number.isSafeInteger(value);
+}
+
+function parse(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return undefined;
+  }
+}

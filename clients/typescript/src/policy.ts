@@ -1,0 +1,115 @@
+// Decides after an attempt whether the job is done, tried again, deferred, or a dead letter.
+
+import { Deferred, Fatal, JobError } from "./errors.js";
+import type { Message } from "./message.js";
+import type { Retry } from "./retry.js";
+
+/** The most characters of an error or a traceback that the worker sends. The broker keeps fewer. */
+const MAX_TEXT = 65_536;
+
+/** The broker would cut a longer reason, and could then not read its JSON. */
+const MAX_REASON_BYTES = 1500;
+
+const MAX_CAUSES = 5;
+
+/** The result of an attempt, as the worker reports it to the broker. */
+export interface Settlement {
+  status: "completed" | "failed" | "retry" | "release";
+  error?: string;
+  /** The seconds before the next attempt. */
+  delay?: number;
+  dead?: { class: string; code: string };
+  traceback?: string | undefined;
+}
+
+export const DONE: Settlement = { status: "completed" };
+
+/** The worker stops before the job has ended. The broker counts neither an attempt nor a delivery. */
+export const GIVEN_BACK: Settlement = { status: "release" };
+
+/** The broker refuses this if the function's transaction was committed, and otherwise delivers the job again. */
+export const COMPLETED_BY_FUNCTION: Settlement = { status: "retry" };
+
+export const MALFORMED = deadLetter("malformed", "malformed_envelope", "malformed envelope");
+
+export function noHandler(name: string): Settlement {
+  return deadLetter("permanent", "no_handler", `no handler for job type \`${name}\``);
+}
+
+export function undecodable(problem: string): Settlement {
+  return deadLetter("malformed", "decode_error", `decode error: ${problem}`);
+}
+
+function deadLetter(failureClass: string, code: string, error: string): Settlement {
+  return { status: "failed", error: error.slice(0, MAX_TEXT), dead: { class: failureClass, code } };
+}
+
+/** Returns the result of an attempt that has thrown this. */
+export function afterError(thrown: unknown, attempt: number, retry: Retry): Settlement {
+  const error = summary(thrown);
+  if (thrown instanceof Deferred) return { status: "retry", error, delay: thrown.delaySeconds };
+  const traceback = tracebackOf(thrown);
+  if (thrown instanceof Fatal) return { ...deadLetter("permanent", "fatal", `fatal error: ${error}`), traceback };
+  if (attempt < retry.attempts) {
+    const chosen = thrown instanceof JobError ? thrown.delaySeconds : undefined;
+    return { status: "failed", error, delay: chosen ?? retry.pause(attempt), traceback };
+  }
+  const exhausted = `max attempts (${retry.attempts}) exhausted after attempt ${attempt}: ${error}`;
+  return { ...deadLetter("transient", "retries_exhausted", exhausted), traceback };
+}
+
+/** Returns whether a function has thrown this to choose its result, so that the log needs no stack. */
+export function isExpected(thrown: unknown): thrown is Error {
+  return thrown instanceof JobError || thrown instanceof Fatal || thrown instanceof Deferred;
+}
+
+/** Returns the text of anything that can be thrown. */
+export function summary(thrown: unknown): string {
+  try {
+    if (isExpected(thrown)) return String(thrown.message).slice(0, MAX_TEXT);
+    // Node.js throws an AggregateError without a text if no address of a host answers.
+    if (thrown instanceof AggregateError && !thrown.message) return thrown.errors.join("; ").slice(0, MAX_TEXT);
+    const text = String(thrown);
+    const { message } = text === "[object Object]" ? (thrown as { message?: unknown }) : { message: text };
+    return (typeof message === "string" ? message : text).slice(0, MAX_TEXT);
+  } catch {
+    return "a value without a text was thrown";
+  }
+}
+
+/** Returns the stacks of an error and its causes, but not their other properties, which often hold a request's data. */
+function tracebackOf(thrown: unknown): string | undefined {
+  const stacks: string[] = [];
+  try {
+    for (let error = thrown as Error | undefined; typeof error?.stack === "string"; error = error.cause as Error) {
+      if (stacks.push(error.stack) > MAX_CAUSES) break;
+    }
+  } catch {
+    // A getter of the user has failed. The stacks before it still help.
+  }
+  return stacks.join("\nCaused by: ").slice(-MAX_TEXT) || undefined;
+}
+
+/** Returns the element for `queen.ack_batch`. */
+export function acknowledgment(settlement: Settlement, message: Message, job: string | undefined): object {
+  const { status, error, delay, dead, traceback } = settlement;
+  const { transactionId, partitionId, leaseId } = message;
+  if (error === undefined) return { transactionId, partitionId, leaseId, status };
+  return {
+    ...{ transactionId, partitionId, leaseId, status, delay },
+    error: storable(error),
+    job: status === "failed" && job ? storable(job.slice(0, 255)) : undefined,
+    traceback: traceback && storable(traceback),
+    reason: dead && JSON.stringify({ ...dead, reason: shortReason(error) }),
+  };
+}
+
+function shortReason(error: string): string {
+  const line = storable(error.slice(0, MAX_REASON_BYTES).replace(/\p{Cc}/gu, " "));
+  return line.slice(0, new TextEncoder().encodeInto(line, new Uint8Array(MAX_REASON_BYTES)).read);
+}
+
+/** Replaces the characters that PostgreSQL has no text for. */
+function storable(text: string): string {
+  return text.toWellFormed().replaceAll("\0", "\ufffd");
+}

@@ -1,0 +1,47 @@
+// Validates payloads with any library that implements https://standardschema.dev, such as Zod, Valibot or ArkType.
+
+export interface Issue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+type Result<Output> = { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
+
+/** The part of a Standard Schema that the library uses. */
+export interface Schema<Input = unknown, Output = Input> {
+  readonly "~standard": {
+    readonly version: 1;
+    readonly validate: (value: unknown) => Result<Output> | Promise<Result<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** A payload does not fit the schema of its job. */
+export class PayloadError extends TypeError {
+  override name = "PayloadError";
+  readonly #issues: readonly Issue[];
+
+  constructor(job: string, issues: readonly Issue[]) {
+    const places = issues.slice(0, 5).map(({ path = [] }) => {
+      const keys = path.map((step) => String(typeof step === "object" ? step.key : step));
+      return `\`${["payload", ...keys].join(".")}\``;
+    });
+    super(`the schema of the job \`${job}\` refuses ${[...new Set(places)].join(", ")}`);
+    this.#issues = issues;
+  }
+
+  /** What the schema has found. It can quote the payload, so it stays out of messages and logs. */
+  get issues(): readonly Issue[] {
+    return this.#issues;
+  }
+}
+
+export async function validate<Output>(
+  job: string,
+  schema: Schema<unknown, Output>,
+  payload: unknown,
+): Promise<Output> {
+  const result = await schema["~standard"].validate(payload);
+  if (result.issues) throw new PayloadError(job, result.issues);
+  return result.value;
+}

@@ -1,0 +1,126 @@
+// Reports the results of jobs to the broker. While a statement waits for the disk, more jobs end, and the next statement
+// settles all of them.
+
+import { isLasting } from "./connection.js";
+import type { Held, Leases } from "./leases.js";
+import type { Logger } from "./log.js";
+import { countByLease } from "./message.js";
+import { acknowledgment, COMPLETED_BY_FUNCTION, DONE, type Settlement, summary } from "./policy.js";
+import { COMPLETE_LEASES, SETTLE } from "./statements.js";
+import { aborted, Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
+
+/**
+ * A worker whose pops return `BUSY_LEASE_SIZE` jobs or more that end at once pauses for `BUSY_PAUSE` seconds after settling
+ * them, so that several pops share a commit. Other workers do not, because a next job may wait for the settlement.
+ */
+const BUSY_LEASE_SIZE = 8;
+const BUSY_PAUSE = 0.005;
+
+interface Ended {
+  held: Held;
+  settlement: Settlement;
+  failingSince?: number;
+}
+
+export class Settler {
+  #ended: Ended[] = [];
+  readonly #hasEnded = new Bell();
+
+  constructor(
+    private readonly leases: Leases,
+    private readonly group: string,
+    private readonly logger: Logger,
+  ) {}
+
+  /** Settles a job soon, unless it has a settlement already, or its lease is lost. */
+  add(held: Held, settlement: Settlement): void {
+    if (held.settlement || !this.leases.has(held)) return;
+    held.settlement = settlement;
+    this.#ended.push({ held, settlement });
+    this.#hasEnded.ring();
+  }
+
+  async run(closed: AbortSignal): Promise<void> {
+    void aborted(closed).then(() => this.#hasEnded.ring());
+    let hasFailed = false;
+    while (!closed.aborted) {
+      if (this.#ended.length === 0) {
+        await this.#hasEnded.wait();
+        continue;
+      }
+      let batch = this.#ended.splice(0);
+      try {
+        const whole = await this.completeWholeLeases(batch);
+        batch = batch.filter(({ held }) => !whole.has(held.message.leaseId));
+        if (batch.length > 0) await this.settle(batch);
+        hasFailed = false;
+        if ([...whole.values()].some((size) => size >= BUSY_LEASE_SIZE)) await sleep(BUSY_PAUSE, closed);
+      } catch (error) {
+        if (closed.aborted) return;
+        this.logger.warn(`cannot settle jobs, trying again: ${summary(error)}`);
+        const left = isLasting(error) ? await this.settleEach(batch) : batch;
+        this.#ended = left.concat(this.#ended);
+        // The first failure is mostly a connection that was closed while it was idle.
+        if (hasFailed) await sleep(RETRY_PAUSE, closed);
+        hasFailed = true;
+      }
+    }
+  }
+
+  /**
+   * Completes the leases whose jobs are all done, which costs the database much less than naming each job. Returns their
+   * sizes by their ids. It leaves out those that had ended, because the broker may still accept their jobs.
+   */
+  private async completeWholeLeases(batch: Ended[]): Promise<Map<string, number>> {
+    const done = batch.filter(({ settlement }) => settlement === DONE).map(({ held }) => held);
+    const whole = countByLease(done.map(({ message }) => message));
+    for (const { message, leaseSize } of done)
+      if (whole.get(message.leaseId) !== leaseSize) whole.delete(message.leaseId);
+    if (whole.size === 0) return whole;
+    const { rows } = await this.leases.connection.fetch(COMPLETE_LEASES, [[...whole.keys()]]);
+    for (const [id] of rows) whole.delete(id as string);
+    for (const held of done) if (whole.has(held.message.leaseId)) this.leases.remove(held);
+    return whole;
+  }
+
+  /**
+   * Settles jobs one by one, so that one for which the broker raises an error holds up no others. Such a job is given up
+   * after the duration of a lease. Returns the jobs to try again.
+   */
+  private async settleEach(batch: Ended[]): Promise<Ended[]> {
+    const left: Ended[] = [];
+    for (const [index, one] of batch.entries()) {
+      try {
+        await this.settle([one]);
+      } catch (error) {
+        if (!isLasting(error)) return left.concat(batch.slice(index));
+        one.failingSince ??= now();
+        if (now() < one.failingSince + this.leases.seconds) {
+          left.push(one);
+        } else {
+          this.logger.error(
+            `message ${one.held.message.id} cannot be settled, and is delivered again: ${summary(error)}`,
+          );
+          this.leases.remove(one.held);
+        }
+      }
+    }
+    return left;
+  }
+
+  private async settle(batch: Ended[]): Promise<void> {
+    const items = batch.map(({ held, settlement }) => acknowledgment(settlement, held.message, held.envelope?.name));
+    const { rows } = await this.leases.connection.fetch(SETTLE, [JSON.stringify(items), this.group]);
+    const refused = new Set(rows.map(([index]) => Number(index)));
+    batch.forEach(({ held, settlement }, index) => {
+      this.leases.remove(held);
+      const again = (cause: string) =>
+        this.logger.warn(`message ${held.message.id} is delivered again, because ${cause}`);
+      if (settlement === COMPLETED_BY_FUNCTION) {
+        if (!refused.has(index)) again("the transaction with its completion was undone");
+      } else if (refused.has(index) && !held.control.isCompleted) {
+        again("its lease had ended");
+      }
+    });
+  }
+}

@@ -1,0 +1,69 @@
+// The SQL statements of a worker. None relies on an earlier one, so PgBouncer works in transaction mode.
+
+import type { Row } from "./connection.js";
+import type { Message } from "./message.js";
+
+/**
+ * The server gives up on a lock before the worker gives up on the connection. Otherwise each new connection would wait
+ * beside the abandoned ones. The subquery runs before the rest of its statement.
+ */
+const LOCK_TIMEOUT = "(SELECT set_config('lock_timeout', $1, true)) IS NOT NULL";
+
+/** Ids and numbers share a column, because each column costs `pg` time in each row. */
+const MESSAGE = `SELECT transaction_id, payload_text, headers,
+  concat_ws(' ', message_id, partition_id, lease_id, "offset", failures, deferrals, delivery_attempt,
+            (date_part('epoch', created_at) * 1000)::bigint, (SELECT (date_part('epoch', clock_timestamp()) * 1000)::bigint))`;
+
+const POP =
+  "queen.pop($2, $3, max_partitions => 0, lease_seconds => $4, subscription_mode => 'all', jsonb_payload => false";
+
+export const TAKE = `${MESSAGE} FROM ${POP}, batch => $5) WHERE ${LOCK_TIMEOUT}`;
+
+/**
+ * Takes each message with a lease of its own, and stops at the first empty pop. PostgreSQL could reuse the result of
+ * `pop` if its arguments were constant. LIMIT keeps the estimated cost below the threshold of JIT compilation.
+ */
+export const TAKE_ONE_BY_ONE = `WITH RECURSIVE taken AS (
+    (SELECT 1 AS n, * FROM ${POP}, batch => 1) LIMIT 1)
+    UNION ALL
+    SELECT n + 1, one.* FROM taken, LATERAL (SELECT * FROM ${POP}, batch => 1 + n * 0) LIMIT 1) one WHERE n < $5)
+  ${MESSAGE} FROM taken WHERE ${LOCK_TIMEOUT}`;
+
+export function messageOf(queue: string, row: Row): Message {
+  const words = (row[3] as string).split(" ");
+  return {
+    queue,
+    transactionId: row[0] as string,
+    body: row[1] as string,
+    headers: row[2] ?? null,
+    id: words[0] as string,
+    partitionId: words[1] as string,
+    leaseId: words[2] as string,
+    offset: Number(words[3]),
+    failures: Number(words[4]),
+    deferrals: Number(words[5]),
+    deliveries: Number(words[6]),
+    storedAtMs: Number(words[7]),
+    poppedAtMs: Number(words[8]),
+  };
+}
+
+export const SETTLE = `SELECT index FROM queen.ack_batch($2::json, $3) WHERE NOT success AND ${LOCK_TIMEOUT}`;
+
+/** Returns the leases that had ended. */
+export const COMPLETE_LEASES = `SELECT id FROM unnest($2::uuid[]) id WHERE queen.ack_lease(id) = 0 AND ${LOCK_TIMEOUT}`;
+
+export const RENEW = `SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases($2::uuid[], $3)
+  WHERE ${LOCK_TIMEOUT}`;
+
+export const WAIT = "CALL queen.wait_any($1::text[], $2, $3)";
+
+export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+export const CONFIGURE = `SELECT queen.configure($2, $3::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+/** Returns the seconds until the next run. A schedule that no worker declares any more ends after two runs. */
+export const SCHEDULE = `SELECT date_part('epoch', next_run_at - clock_timestamp())
+  FROM queen.schedule($2, $3, $4, $5::jsonb, $6, $7::jsonb, runs => 2) WHERE ${LOCK_TIMEOUT}`;
+
+export const REPORT = `SELECT queen.report_worker($2, $3, $4::text[], $5::jsonb) WHERE ${LOCK_TIMEOUT}`;

@@ -1,0 +1,108 @@
+// The worker for the suite in tests/workers, whose README describes its settings, jobs and events.
+
+import { closeSync, existsSync, fstatSync, openSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { type Context, Deferred, type Duration, Fatal, job, Worker } from "queen-jobs";
+import { z } from "zod";
+import { Servers } from "../dist/servers.js";
+
+const settings: {
+  database: string;
+  folder: string;
+  attempts: number;
+  lease: number;
+  grace: number;
+  concurrency: number;
+  group?: string;
+  queues?: string[];
+  ordered?: boolean;
+  keep_finished?: number;
+  rate?: [limit: number, seconds: number];
+  enqueue?: string[];
+} = JSON.parse(process.env.WORKER_SETTINGS ?? "");
+
+const PAUSE_MS = 10;
+const PAUSE: Duration = `${PAUSE_MS}ms`;
+const script = z.object({ id: z.string(), runs: z.array(z.string()) });
+
+function report(event: string, id: string, { attempt }: Context): void {
+  writeSync(1, `${JSON.stringify({ event, id, attempt, pid: process.pid })}\n`);
+}
+
+async function withClient<T>(action: (client: pg.Client) => Promise<T>): Promise<T> {
+  const client = new pg.Client(new Servers(settings.database).inOrder()[0]);
+  await client.connect();
+  return action(client).finally(() => client.end());
+}
+
+/** A `thread` ignores its signal. */
+async function act(action: string, id: string, context: Context): Promise<unknown> {
+  const signal = context.name === "thread" ? undefined : context.signal;
+  const [name, argument] = action.split(":");
+  switch (name) {
+    case "done":
+      return;
+    case "sleep":
+      return sleep(Number(argument), null, { signal });
+    case "gate":
+      while (!existsSync(`${settings.folder}/gate`)) await sleep(PAUSE_MS, null, { signal });
+      return;
+    case "told":
+      while (!context.stopping.aborted) await sleep(PAUSE_MS);
+      return report("told", id, context);
+    case "block":
+      return sleep(86_400_000);
+    case "first_time":
+      return report((await withClient(context.firstTime)) ? "first" : "repeated", id, context);
+    case "fail":
+      throw new RangeError("no rate for €");
+    case "garble":
+      throw new Error(`\0\ud800${"é".repeat(1_000_000)}`);
+    case "fatal":
+      throw new Fatal("no such mailbox");
+    case "defer":
+      throw new Deferred("not yet", { delay: PAUSE });
+    case "panic":
+      throw "out of bounds";
+    case "crash":
+      return process.kill(process.pid, "SIGKILL");
+    default:
+      throw new Fatal(`unknown action ${action}`);
+  }
+}
+
+async function perform({ id, runs }: z.infer<typeof script>, context: Context): Promise<void> {
+  const counter = openSync(`${settings.folder}/${settings.group ?? ""}-${id}`, "a");
+  writeSync(counter, ".");
+  const actions = runs[Math.min(fstatSync(counter).size, runs.length) - 1] ?? "";
+  closeSync(counter);
+  report("start", id, context);
+  try {
+    for (const action of actions.split(" ")) await act(action, id, context);
+  } catch (error) {
+    const isInterrupted = error instanceof Error && error.name === "AbortError";
+    report(isInterrupted ? "interrupted" : error instanceof Deferred ? "deferred" : "failed", id, context);
+    throw error;
+  }
+  report("done", id, context);
+}
+
+const common = { schema: script, retry: { attempts: settings.attempts, firstPause: PAUSE, maxPause: PAUSE } };
+const rate = settings.rate && ({ limit: settings.rate[0], per: `${settings.rate[1]}s` } as const);
+const task = job({ ...common, queue: "analytics", name: "task", rate }, perform);
+const thread = job({ ...common, queue: "analytics", name: "thread" }, perform);
+const reset = job({ ...common, queue: "passwords", name: "reset" }, perform);
+
+for (const id of settings.enqueue ?? []) await withClient((client) => task.enqueue(client, { id, runs: ["gate"] }));
+
+await new Worker({
+  jobs: [task, thread, reset],
+  lease: `${settings.lease}s`,
+  grace: `${settings.grace}s`,
+  concurrency: settings.concurrency,
+  group: settings.group,
+  queues: settings.queues,
+  ordered: settings.ordered,
+  keepFinished: settings.keep_finished === undefined ? undefined : `${settings.keep_finished}s`,
+}).run(settings.database);

@@ -1,0 +1,13 @@
+import { job } from "queen-jobs";
+import { z } from "zod";
+import { db } from "./database.js";
+
+export const welcome = job(
+  { queue: "emails", name: "send_welcome", schema: z.object({ to: z.email() }), rate: { limit: 14, per: "1s" } },
+  ({ to }) => console.log(`welcome, ${to}`),
+);
+
+export const countCustomers = job({ queue: "reports", name: "count_customers" }, async () => {
+  const { count } = await db.selectFrom("customer").select(db.fn.countAll().as("count")).executeTakeFirstOrThrow();
+  console.log(`${count} customers`);
+});
