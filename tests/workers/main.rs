@@ -3,6 +3,7 @@
 mod connections;
 mod crashes;
 mod failures;
+mod languages;
 mod messages;
 mod order;
 mod process;
@@ -13,6 +14,7 @@ mod rust_worker;
 mod scene;
 mod sessions;
 mod signals;
+mod typescript;
 
 use libtest_mimic::{Arguments, Trial};
 use std::process::ExitCode;
@@ -25,6 +27,8 @@ pub struct Language {
     command: &'static [&'static str],
     /// What the traceback of a failed job contains, if ordinary errors of the language have one.
     traceback: Option<&'static str>,
+    /// Whether its worker keeps the defaults of release 0.1.0: copies of dead letters, and no retention.
+    has_defaults_of_0_1_0: bool,
 }
 
 const LANGUAGES: &[Language] = &[
@@ -32,15 +36,33 @@ const LANGUAGES: &[Language] = &[
         name: "python",
         command: &[PYTHON, "tests/workers/programs/worker.py"],
         traceback: Some("worker.py\", line "),
+        has_defaults_of_0_1_0: true,
     },
-    Language { name: "rust", command: &["/proc/self/exe", RUST_WORKER], traceback: None },
+    Language { name: "rust", command: &["/proc/self/exe", RUST_WORKER], traceback: None, has_defaults_of_0_1_0: true },
+    Language {
+        name: "typescript",
+        command: &[NODE, "clients/typescript/build/suite-worker.js"],
+        traceback: Some("suite-worker.js:"),
+        has_defaults_of_0_1_0: false,
+    },
 ];
 
 /// `make python-packages` installs it.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/python/bin/python");
 
+/// `make typescript-packages` links it, and compiles the worker.
+const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/node/bin/node");
+
 /// With this argument, this program is the worker in Rust.
 const RUST_WORKER: &str = "--rust-worker";
+
+fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
+    Trial::test(name, move || {
+        // Relays run on the other thread, so they go on while a case waits for pg_ctl.
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(case());
+        Ok(())
+    })
+}
 
 /// Returns a trial for each case and language.
 macro_rules! trials {
@@ -48,12 +70,7 @@ macro_rules! trials {
         let mut trials = Vec::new();
         $($(for &language in LANGUAGES {
             let name = format!("{}::{}::{}", language.name, stringify!($module), stringify!($case));
-            trials.push(Trial::test(name, move || {
-                // Relays run on the other thread, so they go on while a case waits for pg_ctl.
-                let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-                runtime.block_on($module::$case(language));
-                Ok(())
-            }));
+            trials.push(trial(name, move || $module::$case(language)));
         })*)*
         trials
     }};
@@ -99,7 +116,7 @@ fn main() -> ExitCode {
         queues::{
             queues_without_a_rank_take_turns,
             a_ranked_queue_comes_first,
-            a_worker_copies_dead_letters_and_deletes_no_jobs_unless_it_is_asked_to,
+            a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention,
             first_time_is_true_once_in_each_group,
             first_time_ignores_a_causation_id_of_the_producer,
             first_time_is_false_for_a_job_that_release_0_1_0_has_done,
@@ -121,8 +138,19 @@ fn main() -> ExitCode {
             the_same_error_in_two_job_types_is_two_failures,
         },
     ];
+    // The worker in Rust closes its connection instead, and the wait ends at its timeout.
+    let cancelling = trials![signals::{a_stop_cancels_the_wait_of_an_idle_worker}];
+    let cancelling = cancelling.into_iter().filter(|trial| !trial.name().starts_with("rust::"));
+    let together = trial(
+        "languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once".to_owned(),
+        languages::all_share_one_queue_and_one_rate_limit_and_run_each_job_once,
+    );
     let mut arguments = Arguments::from_args();
     // Most cases wait for a lease or a deadline.
     arguments.test_threads.get_or_insert(8);
-    libtest_mimic::run(&arguments, long.chain(cases).collect()).exit_code()
+    libtest_mimic::run(
+        &arguments,
+        long.chain(typescript::trials()).chain([together]).chain(cases).chain(cancelling).collect(),
+    )
+    .exit_code()
 }

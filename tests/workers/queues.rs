@@ -37,13 +37,15 @@ pub async fn a_ranked_queue_comes_first(language: Language) {
     assert!(before > BACKLOG - 16, "only {before} jobs came first");
 }
 
-pub async fn a_worker_copies_dead_letters_and_deletes_no_jobs_unless_it_is_asked_to(language: Language) {
+pub async fn a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention(language: Language) {
     let scene = Scene::new(language).await;
     scene.push([task("dead", &["fatal"])]).await;
     scene.ready_worker(json!({})).await.stop().await;
     let copies = "SELECT string_agg(headers ->> 'x-death-reason', ', ') FROM queen.pop('analytics.dead', batch => 9)";
-    assert_eq!(scene.session.one(copies).await, "fatal error: no such mailbox");
-    assert_eq!([scene.option("completedRetentionSeconds").await, scene.option("retentionSeconds").await], ["0", "0"]);
+    let (copy, keep) =
+        if language.has_defaults_of_0_1_0 { ("fatal error: no such mailbox", "0") } else { ("", "604800") };
+    assert_eq!(scene.session.one(copies).await, copy);
+    assert_eq!([scene.option("completedRetentionSeconds").await, scene.option("retentionSeconds").await], [keep, "0"]);
 
     scene.ready_worker(json!({"keep_finished": 86_400})).await.stop().await;
     assert_eq!(scene.option("completedRetentionSeconds").await, "86400");

@@ -1,8 +1,10 @@
 //! Workers stop at a signal.
 
 use crate::Language;
-use crate::scene::{Scene, job, task, with};
+use crate::process::wait_for;
+use crate::scene::{OTHER_BACKENDS, Scene, job, task, with};
 use libc::{SIGINT, SIGTERM};
+use queen_tests::Cluster;
 use serde_json::json;
 
 pub async fn a_signal_lets_running_jobs_end_and_starts_no_others(language: Language) {
@@ -48,6 +50,23 @@ pub async fn grace_bounds_a_stop_although_a_job_cannot_be_interrupted(language: 
         assert_eq!(scene.unsettled().await, 2);
         scene.assert_no_dead_letter().await;
     }
+}
+
+pub async fn a_stop_cancels_the_wait_of_an_idle_worker(language: Language) {
+    let cluster = Cluster::start();
+    let scene = Scene::on(&cluster, language).await;
+    // A wait can end by itself just before the signal.
+    wait_for("a cancelled wait", async || {
+        let mut worker = scene.worker(json!({}));
+        let waiting = format!(
+            "SELECT count(*) FROM {OTHER_BACKENDS} AND application_name LIKE '% {}' AND state = 'active' AND query LIKE '%queen.wait%'",
+            worker.pid
+        );
+        wait_for("a waiting worker", async || scene.session.number(&waiting).await > 0).await;
+        worker.stop().await;
+        cluster.log().contains("canceling statement due to user request")
+    })
+    .await;
 }
 
 pub async fn stops_are_neither_attempts_nor_crashes(language: Language) {

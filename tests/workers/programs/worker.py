@@ -102,4 +102,9 @@ if __name__ == "__main__":
     options = {name: SETTINGS[name] for name in names if name in SETTINGS}
     if "keep_finished" in SETTINGS:
         options["keep_finished"] = timedelta(seconds=SETTINGS["keep_finished"])
+    if "rate" in SETTINGS:
+        options["rates"] = {"analytics": tuple(SETTINGS["rate"])}
+    for id in SETTINGS.get("enqueue", []):
+        with psycopg.connect(SETTINGS["database"]) as connection:
+            task.enqueue(connection, id=id, runs=["gate"])
     Worker(task, thread, reset, **options).run(SETTINGS["database"])

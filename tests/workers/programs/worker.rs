@@ -26,6 +26,9 @@ struct Settings {
     #[serde(default)]
     ordered: bool,
     keep_finished: Option<u64>,
+    rate: Option<(u32, u64)>,
+    #[serde(default)]
+    enqueue: Vec<String>,
 }
 
 static SETTINGS: LazyLock<Settings> =
@@ -157,6 +160,12 @@ async fn serve() -> Result<(), queen_jobs::Error> {
     }
     if let Some(seconds) = SETTINGS.keep_finished {
         worker = worker.keep_finished(Duration::from_secs(seconds));
+    }
+    if let Some((jobs, seconds)) = SETTINGS.rate {
+        worker = worker.rate_limit(Task::QUEUE, jobs, Duration::from_secs(seconds));
+    }
+    for id in &SETTINGS.enqueue {
+        queen_jobs::enqueue(&pool, &Task(Script { id: id.clone(), runs: vec!["gate".to_owned()] })).await?;
     }
     worker.run_until(pool, first_signal()).await
 }
