@@ -23,6 +23,7 @@ LIBRARIES = {
     "riverqueue": RUST,
     "graphile_worker": RUST,
     "apalis-postgres": RUST,
+    "queen-jobs-ts": NODE,
     "pg-boss": NODE,
     "graphile-worker": NODE,
     "procrastinate": PYTHON,
@@ -61,7 +62,7 @@ MEASUREMENTS = {
         title="Waiting jobs that do nothing, 1,000 at once",
         waiting=100_000,
         command=work(concurrency=1000, seconds=4),
-        libraries=["queen-jobs", "riverqueue", "graphile_worker", "apalis-postgres", "pg-boss"],
+        libraries=["queen-jobs", "riverqueue", "graphile_worker", "apalis-postgres", "queen-jobs-ts", "pg-boss"],
         columns=COSTS,
     ),
     "one-at-a-time": dict(
@@ -255,8 +256,11 @@ def main():
     parser.add_argument("--rounds", type=int, default=3, help="repeat the measurements, and print medians (default: %(default)s)")
     parser.add_argument("--seconds", type=int, help="change the duration of each measurement, for example of short-and-long and old-snapshot")
     parser.add_argument("--out", type=Path, default=TARGET / "jobs.jsonl", help="append the results to this file (default: %(default)s)")
+    parser.add_argument("--node", action="store_true", help="compare only the libraries for Node.js, and build no others")
     options = parser.parse_args()
     libraries = [*options.libraries.split(","), "two-inserts"]
+    if options.node:
+        libraries = [library for library in libraries if LIBRARIES.get(library) is NODE]
     postmaster = int(sql("SELECT pg_read_file('postmaster.pid')").split()[0])
     results = []
     for number in range(options.rounds):

@@ -7,6 +7,28 @@ const connectionString = process.env.DATABASE_URL;
 const print = (figures) => console.log(JSON.stringify(figures));
 const numbers = (first, end) => Array.from({ length: end - first }, (_, i) => first + i);
 
+// All settings but the concurrency and the pause after a failure are the defaults.
+async function queenJobs() {
+  const { job, Worker } = await import("../../../clients/typescript/dist/index.js");
+  const pool = new pg.Pool({ connectionString });
+  const logger = { info() {}, warn() {}, error: console.error };
+  const noop = job({ queue: "noop", name: "noop", retry: { attempts: 3, factor: 1 } }, async ({ n }) => runJob(n));
+  return {
+    async install() {
+      await pool.query("CREATE EXTENSION queen");
+      await new Worker({ jobs: [noop], logger }).declare(connectionString);
+    },
+    enqueue: (n) => noop.enqueue(pool, { n }),
+    enqueueMany: (jobs) => noop.enqueueMany(pool, jobs.map((n) => ({ n }))),
+    enqueueIn: (client, n) => noop.enqueue(client, { n }),
+    async work(concurrency) {
+      const stop = new AbortController();
+      const running = new Worker({ jobs: [noop], concurrency, logger }).run(connectionString, { signal: stop.signal });
+      return () => (stop.abort(), running);
+    },
+  };
+}
+
 // The settings are those of the graphile-worker page "Performance".
 async function graphileWorker() {
   const { Logger, makeWorkerUtils, run } = await import("graphile-worker");
@@ -142,7 +164,7 @@ const commands = {
   },
 };
 
-const connect = { "graphile-worker": graphileWorker, "pg-boss": pgBoss }[name];
+const connect = { "queen-jobs-ts": queenJobs, "graphile-worker": graphileWorker, "pg-boss": pgBoss }[name];
 const library = await connect();
 await commands[command.run](library, command);
 const ended = performance.now();
