@@ -46,7 +46,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} scheduled messages are late"
-          description: "The background worker and the sidecar store scheduled messages. The reason for each one: SELECT queue, timer_key, deliver_at, last_error FROM queen.timers WHERE deliver_at < now() ORDER BY deliver_at LIMIT 10."
+          description: "The background worker and the sidecar store scheduled messages. The reason for each one: SELECT queue, timer_key, deliver_at, last_error FROM queen.timers WHERE deliver_at < now() ORDER BY deliver_at LIMIT 10. The view queen.schedules has last_error too."
 
       - alert: QueenTablesGrow
         expr: predict_linear(queen_database_bytes[6h], 7 * 86400) > 2 * queen_database_bytes and queen_database_bytes > 10e9

@@ -19,7 +19,8 @@ series(name, labels, value) AS MATERIALIZED (
      UNION ALL
     SELECT 'queen_timers_pending', '[]', count(*) FROM queen.timers
      UNION ALL
-    SELECT 'queen_timers_overdue', '[]', count(*) FROM queen.timers WHERE deliver_at < now() - interval '10 s'
+    SELECT 'queen_timers_overdue', '[]', count(*) + (SELECT count(*) FROM queen.schedules WHERE next_run_at < now() - interval '10 s')
+      FROM queen.timers WHERE deliver_at < now() - interval '10 s'
      UNION ALL
     SELECT 'queen_database_bytes', '[]', sum(pg_total_relation_size(c.oid))
       FROM pg_class c
@@ -74,7 +75,7 @@ SELECT json_agg(json_build_object(
        ('queen_maintenance_age_seconds', 'Time since retention and housekeeping last ran.'),
        ('queen_lost_hints_total', 'Lost delivery hints that housekeeping has replaced.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
-       ('queen_timers_overdue', 'Scheduled messages that are more than 10 seconds late.'),
+       ('queen_timers_overdue', 'Scheduled messages and runs of schedules that are more than 10 seconds late.'),
        ('queen_database_bytes', 'Size of the broker''s tables and indexes.'),
        ('queen_dlq_pending', 'Dead letters without a decision.'),
        ('queen_dlq_approved', 'Dead letters that are approved for a replay.'),

@@ -3,7 +3,7 @@
 use crate::broker::consume::delivery_hints;
 use crate::broker::groups::activity;
 use crate::broker::position;
-use crate::error::{ErrorKind, Result, error};
+use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::pg::worker::Worker;
@@ -97,11 +97,16 @@ pub fn for_cancel(tables: &Tables, queue: &Queue, name: &str) -> Result<Option<S
     if groups.is_empty() {
         return Ok(Some(create_with_sweep(tables, queue, name, FROM_OLDEST)));
     }
+    Err(group_is_needed(queue, &groups))
+}
+
+/// Returns the error for a call that names no group, although only the named `groups` read the queue.
+pub fn group_is_needed(queue: &Queue, groups: &[Subscription]) -> Error {
     let quoted = |group: &Subscription| format!("\"{}\"", names::cut(&group.name, 64));
     let listed = groups.iter().take(MAX_NAMED_GROUPS).map(quoted).collect::<Vec<_>>().join(", ");
     let more = if groups.len() > MAX_NAMED_GROUPS { " and others" } else { "" };
     let message = format!("only named consumer groups read queue \"{}\": {listed}{more}", names::cut(&queue.name, 64));
-    Err(error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group."))
+    error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group.")
 }
 
 /// Records that a consumer waits for a group that does not exist. If the group's first pop asks for new messages only,

@@ -2,11 +2,12 @@
 //!
 //! Each place is read after the one from which a message moves there, so a message that moves meanwhile is not missed.
 
+use crate::broker::groups::subscribe;
 use crate::broker::inspect::find_message;
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::broker::produce::pending;
-use crate::error::{ErrorKind, Result, error};
+use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::message_fate::{self, Event};
@@ -111,6 +112,5 @@ fn without_group(tables: &Tables, queue: &Queue, name: &str) -> Result<JobState>
     if name != QUEUE_MODE {
         return Ok(JobState::Unknown);
     }
-    let message = format!("only named consumer groups read queue \"{}\"", names::cut(&queue.name, 64));
-    Err(error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group."))
+    Err(subscribe::group_is_needed(queue, &groups))
 }
