@@ -58,3 +58,12 @@ async fn a_refused_request_names_its_mistake() {
     }
     assert!(http.get("/api/v1/job-state/q/7").await.expect(400).to_string().contains("messageId"));
 }
+
+#[tokio::test]
+async fn a_late_run_counts_as_an_overdue_timer() {
+    let http = sidecar().await;
+    let scene = "SELECT queen.schedule('q', 'late', '@yearly', '1');
+                 UPDATE queen.timer SET next_run_at = now() - interval '1 hour', due_at = now() + interval '1 hour'";
+    http.sql().await.batch_execute(scene).await.unwrap();
+    crate::prometheus::scrape_until(&http, "/metrics/prometheus", "*/*", &["queen_timers_overdue 1\n"]).await;
+}
