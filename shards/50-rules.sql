@@ -21,6 +21,8 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_lease nack release renew_lease renew_lease_json'),
     ('one', 'queen_shards.of_dead_letters(ARRAY[{dlq_id}])', NULL, 'dlq_move_v1 dlq_delete_row dlq_repair dlq_record_json'),
     ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_plan dlq_discard dlq_effect dlq_selected'),
+    ('one', 'queen_shards.of_dead_letters({ids})', NULL, 'dlq_record_reveal'),
+    ('one', 'queen_shards.of_plan({plan_id})', NULL, 'dlq_plan_repair dlq_send_repair'),
     ('one', 'queen_shards.of_plan({plan_id})', NULL,
      'dlq_approve dlq_cancel_plan dlq_pause_plan dlq_resume_plan dlq_run dlq_widen dlq_plan_status dlq_plan_records'),
     ('one', 'queen_shards.of_operations({operations}::text)', NULL, 'transaction transaction_json timers_json'),
@@ -30,6 +32,7 @@ SELECT f.name, r.kind, r.shards, r.detail
      'job_counts dlq_count dlq_events dlq_stats find_messages history search_messages verify drop_consumer_group dlq_list_json'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'failed_at DESC, id DESC', 'dlq dlq_list'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'pending + approved DESC', 'dlq_failures'),
+    ('all', 'queen_shards.of_queue_or_all({queue})', NULL, 'dlq_export'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C" DESC', 'messages'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C"', 'jobs'),
     -- Without queues, the report goes to shard 0, which also refuses a NULL.
@@ -56,5 +59,6 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('each', NULL, NULL, 'run_maintenance run_replays run_timers'),
     -- Runs in the router.
     ('local', NULL, NULL, 'help current_tenant actor decode_segment depth job_json offset_before place shorten_texts'),
+    ('local', NULL, NULL, 'dlq_matches payload_filter'),
     ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);

@@ -263,10 +263,12 @@ BEGIN
                                             WHEN p.proname = 'dlq_list_json' THEN 'queen_shards.merge_pages(array_agg(f))'
                                             ELSE 'queen_shards.merge_texts(array_agg(f::text))::' || result END, ' FROM ', source, ');') END;
     PERFORM queen_shards.make_local(queen_shards.header(p), queen_shards.check_transaction(p) || replace(action, '%s', shards),
-                                    CASE kind WHEN 'all' THEN replace(action, '%s', 'queen_shards.reachable(' || shards || ')')
-                                              ELSE replace(replace(action, '%s', shards), 'queen_shards.all_shards()',
-                                                           'queen_shards.reachable(queen_shards.all_shards())') END,
-                                    kind IN ('all', 'any'));
+                                    -- An export must fail, and not leave out a shard that is down.
+                                    CASE WHEN p.proname = 'dlq_export' THEN replace(action, '%s', shards)
+                                         WHEN kind = 'all' THEN replace(action, '%s', 'queen_shards.reachable(' || shards || ')')
+                                         ELSE replace(replace(action, '%s', shards), 'queen_shards.all_shards()',
+                                                      'queen_shards.reachable(queen_shards.all_shards())') END,
+                                    kind IN ('all', 'any') AND p.proname <> 'dlq_export');
 END
 $make$;
 

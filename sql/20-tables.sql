@@ -419,7 +419,11 @@ CREATE TABLE queen.replay_plan (
     due_at        timestamptz,
     next_at       timestamptz,
     recent_at     timestamptz[] NOT NULL DEFAULT '{}',
-    recent_n      integer[] NOT NULL DEFAULT '{}'
+    recent_n      integer[] NOT NULL DEFAULT '{}',
+    -- These are NULL in the plans of 0.1.0.
+    sources       jsonb,                   -- where the dead letters are from: [{"queue", "consumerGroup"}]
+    repair_payload bytea,                  -- the payload that has repair_hash, until the plan ends
+    repair_is_encrypted boolean
 ) USING heap WITH (fillfactor = 50);
 CREATE INDEX replay_plan_tenant_idx ON queen.replay_plan (tenant, planned_at);
 CREATE INDEX replay_plan_live_idx ON queen.replay_plan (expires_at)

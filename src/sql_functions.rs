@@ -126,6 +126,9 @@ sql_functions! {
     queen_dlq_purge => Writes api::dlq_delete::dlq_purge;
     queen_dlq_move_v1 => Writes api::dlq_move::dlq_move_v1;
     queen_dlq_repair => Writes api::dlq_move::dlq_repair;
+    queen_dlq_send_repair => Writes api::planned_repair::dlq_send_repair;
+    queen_dlq_plan_repair => Reads api::planned_repair::dlq_plan_repair;
+    queen_seal_repair => Reads api::planned_repair::seal_repair;
     queen_dlq_payload => Reads api::dlq_move::dlq_payload;
     queen_replay_destination => Reads api::dlq_move::replay_destination;
     queen_read_time => Reads api::times::read_time;

@@ -11,6 +11,7 @@ ALTER TABLE queen.timer ADD cron text, ADD time_zone text, ADD next_run_at times
                         ADD last_run_at timestamptz, ADD last_message_id uuid;
 
 ALTER TABLE queen.dead_letter_record ADD job text, ADD traceback text;
+ALTER TABLE queen.replay_plan ADD sources jsonb, ADD repair_payload bytea, ADD repair_is_encrypted boolean;
 ALTER TABLE queen.processed_message ADD consumer_groups text[] COLLATE "C";
 
 -- CASCADE extends users' tables that were created OF these types.

@@ -1,6 +1,6 @@
 //! SQL functions that push a dead letter to a queue again, unchanged (move) or with a corrected payload (repair).
 
-use crate::broker::dead_letters::plan::repair;
+use crate::broker::dead_letters::repair::{check_payload, repair};
 use crate::broker::dead_letters::replay::{Destination, replay};
 use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
@@ -11,7 +11,6 @@ use crate::pg::table::Tables;
 use crate::settings;
 use crate::tables::{dead_letter, dlq_event, partition, queue};
 use pgrx::pg_sys::Datum;
-use queen_core::payload::check_json;
 use queen_core::{id, limits};
 
 arguments! {
@@ -93,14 +92,7 @@ pub fn dlq_repair(call: &Call, (args, to): (DlqRepairArguments<'_>, DestinationA
     }
     limits::check_note("reason", args.reason)?;
     let Json(payload) = args.payload.ok_or_else(|| error(ErrorKind::InvalidPayload, "payload must not be NULL"))?;
-    // Refuse payloads with `[REDACTED]`: operators may have copied them from the list of dead letters, which shows this
-    // text in place of hidden values.
-    if payload.contains("[REDACTED]") {
-        return Err(error(ErrorKind::InvalidPayload, "the payload has redacted values")
-            .with_hint("Replace each \"[REDACTED]\" in the payload by the real value."));
-    }
-    check_json(payload, settings::max_payload_bytes())?;
-    limits::check_nesting("payload", payload)?;
+    check_payload(payload)?;
     let result = repair(args.dlq_id, payload, args.reason, to.check(args.dlq_id)?)?;
     Ok(call.value(Value::Jsonb(&result.to_string())))
 }

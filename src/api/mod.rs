@@ -25,6 +25,7 @@ pub mod next;
 pub mod next_delivery;
 pub mod partition_list;
 pub mod payloads;
+pub mod planned_repair;
 pub mod pop;
 pub mod push;
 pub mod queue;

@@ -23,6 +23,7 @@ pub mod newest_row;
 pub mod parallel_cursor;
 pub mod partition;
 pub mod partition_cache;
+pub mod planned_repair;
 pub mod queue;
 pub mod rate_window;
 pub mod replay_item;

@@ -140,7 +140,8 @@ pub fn save_progress(plan: &Plan) {
             SET state = $2, phase = CASE WHEN $3 THEN 'rest' ELSE 'canary' END, next_n = $4, due_at = $5, next_at = $6, \
                 recent_at = $7, recent_n = $8, started_by = $9, \
                 started_at = coalesce(started_at, CASE WHEN $9 IS NOT NULL THEN clock_timestamp() END), \
-                ended_at = CASE WHEN $10 THEN clock_timestamp() END \
+                ended_at = CASE WHEN $10 THEN clock_timestamp() END, \
+                repair_payload = CASE WHEN NOT $10 THEN repair_payload END \
           WHERE plan_id = $1";
     let args = [
         uuid(plan.id).into(),

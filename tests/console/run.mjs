@@ -13,6 +13,7 @@
 import { execFileSync } from "node:child_process"
 import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
+import { deadLetterScenarios } from "./dead-letters.mjs"
 import { jobScenarios } from "./jobs.mjs"
 
 const require = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))
@@ -626,6 +627,8 @@ const scenarios = {
         await ada.page.unrouteAll({ behavior: "ignoreErrors" })
         await ada.leave()
     },
+
+    ...deadLetterScenarios({ address, assert, call, consume, person }),
 
     async "discard with cause and note"(browser) {
         const queue = await failedMessages(3)

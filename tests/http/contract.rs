@@ -199,6 +199,11 @@ async fn every_operation_has_a_successful_response_as_documented() {
     tour.dead_letter().await;
     tour.post("repairDeadLetter", json!({ "payload": 2, "reason": "r", "queue": "other" })).await;
     let record = tour.dead_letter().await;
+    let plan = json!({ "reason": "r", "remediation": "r", "ids": [record["id"]], "repair": 2, "toQueue": "other" });
+    tour.values["id"] = tour.post("planReplay", plan).await["planId"].clone();
+    tour.run("getReplayPlanRepair").await;
+    tour.run("sendReplayPlanRepair").await;
+    let record = tour.dead_letter().await;
     tour.post("discardDeadLetters", json!({ "ids": [record["id"]], "cause": "test", "note": "n" })).await;
     tour.dead_letter().await;
     tour.run("retryMessage").await;

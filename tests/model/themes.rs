@@ -137,7 +137,7 @@ pub const THEMES: [Theme; 14] = [
         weights: &[("nack", 120), ("replay_one", 30), ("replay_plan", 25), ("dlq_discard", 15), ("seek", 15)],
         phrases: &[
             "reject dlq_discard reject dlq_delete_row reject dlq_delete reject dlq_purge reject replay_one reject replay_one \
-             reject reject replay_plan reject reject replay_plan",
+             reject reject replay_plan reject reject replay_plan reject planned_repair",
         ],
     },
     Theme { name: "one queue", queues: &["a"], partitions: &["Default", "one"], calm: 4, ..WIDE },

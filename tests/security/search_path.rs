@@ -83,6 +83,7 @@ const CALLS: &[&str] = &[
     "SELECT queen.dlq_plan_status(p.plan_id) FROM queen.replay_plans p",
     "SELECT queen.dlq_plan_records(p.plan_id) FROM queen.replay_plans p",
     "SELECT queen.dlq_cancel_plan((queen.dlq_plan('r', 'c', ids => '{}') ->> 'planId')::pg_catalog.uuid)",
+    "SELECT queen.dlq_export(error => 'e', payload => '$')",
     "SELECT queen.dlq_events()",
     "SELECT queen.dlq_ancestry('0190aaaa-0000-7000-8000-00000000000f')",
     "SELECT queen.dlq_discard(ARRAY[d.id], 'test', 'n') FROM queen.dlq('q') d",

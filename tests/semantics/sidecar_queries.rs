@@ -111,9 +111,10 @@ fn all_queries(partition: &str) -> Vec<(&'static str, String)> {
         ("dlq_record", "'0190aaaa-0000-7000-8000-00000000000f', true, NULL".to_owned()),
         ("dlq_list", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL".to_owned()),
         (
-            "dlq_list_by_payload",
-            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, '$.z'".to_owned(),
+            "dlq_list_matching",
+            "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 100, true, NULL, '$.z', NULL, 'boom'".to_owned(),
         ),
+        ("dlq_export", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '$.z', true, ''".to_owned()),
         ("dlq_failures", "NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 50".to_owned()),
         ("dlq_stats", "NULL, NULL, NULL".to_owned()),
         ("dlq_events", "NULL, NULL, NULL, 0, 100, true, false, NULL, NULL, NULL".to_owned()),
@@ -134,7 +135,9 @@ async fn the_sidecars_role_can_run_every_query_with_custom_and_generic_plans() {
                 continue;
             }
             assert!(!text.is_empty(), "{name}");
-            if name != "dlq_newest" {
+            if name == "dlq_export" {
+                assert_eq!(text, "\n", "there is no dead letter, and no next page");
+            } else if name != "dlq_newest" {
                 serde_json::from_str::<Value>(&text).unwrap_or_else(|e| panic!("{name}: {e}: {text}"));
             }
         }

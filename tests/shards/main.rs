@@ -1,6 +1,7 @@
 //! Queues that are distributed over several PostgreSQL servers (shards), with a router in front of them. Needs Debian's
 //! `postgresql-15-plproxy`.
 
+mod dead_letters;
 mod faults;
 mod http;
 mod jobs;

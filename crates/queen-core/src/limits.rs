@@ -13,7 +13,7 @@ pub const MAX_COPIED_CHARS: usize = 32_000_000;
 pub const MAX_HEADERS_BYTES: usize = 64 << 20;
 /// Maximum depth of arrays and objects in a payload, in headers or in the data of a trace.
 pub const MAX_NESTING: usize = 1_000_000;
-/// Maximum nesting of a payload that a JSON path can match. `sidecar/sql/dlq_list_by_payload.sql` repeats it.
+/// Maximum nesting of a payload that a JSON path can match. `queen.dlq_matches` repeats it.
 pub const MAX_SEARCHED_NESTING: usize = 4000;
 /// Maximum number of queues that one call creates or waits for, and of the names of one trace.
 pub const MAX_NAMES_PER_CALL: usize = 10_000;
@@ -121,7 +121,7 @@ mod tests {
             assert!(limits.contains(&format!(" {limit} ")), "{limit}");
         }
         assert!(limits.contains(&format!(" {MAX_SEARCHED_NESTING} levels")));
-        let query = include_str!("../../../sidecar/sql/dlq_list_by_payload.sql");
+        let query = include_str!("../../../sql/functions/internal/dlq_matches.sql");
         assert!(query.contains(&format!("{{{MAX_SEARCHED_NESTING}}}")));
         assert!(limits.contains(&format!("| headers | {} MiB", MAX_HEADERS_BYTES >> 20)));
     }

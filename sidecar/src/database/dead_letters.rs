@@ -5,8 +5,8 @@ use crate::database::Statement;
 /// Returns a page of dead letters as JSON with the keys `total`, `records` and `next`. The statement takes the filters
 /// of `queen.dlq_list`, the pagination cursor, the page size, whether to redact payloads, and their maximum length.
 pub const LIST: Statement = include_str!("../../sql/dlq_list.sql");
-/// Like [`LIST`], but lists only dead letters whose payload matches a JSON path.
-pub const LIST_BY_PAYLOAD: Statement = include_str!("../../sql/dlq_list_by_payload.sql");
+/// Like [`LIST`], but lists only dead letters that match a JSON path, a job type and a part of an error text.
+pub const LIST_MATCHING: Statement = include_str!("../../sql/dlq_list_matching.sql");
 /// Groups dead letters by their error. Takes the same filters, pagination cursor and page size as [`LIST`].
 pub const FAILURES: Statement = include_str!("../../sql/dlq_failures.sql");
 /// Returns one dead letter with its history.
@@ -30,6 +30,10 @@ pub const PLAN_RECORDS: Statement = r#"
                    'toOffset', r.to_offset, 'now', r.progress, 'failedAgainAs', r.failed_again_as) ORDER BY r.n), '[]'))::text
       FROM queen.dlq_plan_records($1, $2, $3, $4) r"#;
 pub const PLAN: Statement = "SELECT queen.dlq_plan_status($1)::text";
+/// Shows what the repair of the plan `$1` changes, redacted if `$2` is true. Returns no row for another kind of plan.
+pub const PLAN_REPAIR: Statement = "SELECT json_build_object('dlqId', r.dlq_id, 'original', r.original, 'repaired', r.repaired, \
+     'difference', r.difference, 'isRedacted', r.is_redacted)::text FROM queen.dlq_plan_repair($1, $2) r";
+pub const SEND_REPAIR: Statement = "SELECT queen.dlq_send_repair($1)::text";
 /// Describes the business effect of replaying dead letters, as computed by the user-defined SQL function in the queue
 /// option `deadLetterEffect`. The parameters are the ids and the filter.
 pub const EFFECT: Statement = "SELECT coalesce(json_agg(e), '[]')::text FROM queen.dlq_effect($1, $2::jsonb) e";

@@ -6,6 +6,7 @@
 
 mod connection;
 pub mod dead_letter_actions;
+pub mod dead_letter_export;
 pub mod dead_letters;
 pub mod errors;
 mod health;

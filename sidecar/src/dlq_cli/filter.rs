@@ -30,6 +30,12 @@ pub struct Filter {
     /// Select only dead letters with this fingerprint, which is the same for equal failures
     #[arg(long, value_parser = word)]
     pub fingerprint: Option<String>,
+    /// Select only dead letters of this job type
+    #[arg(long, value_name = "TYPE")]
+    pub job: Option<String>,
+    /// Select only dead letters whose error contains this text, in any case
+    #[arg(long, value_name = "TEXT")]
+    pub error: Option<String>,
     /// Select only dead letters that failed at this time or later
     #[arg(long, value_name = "TIME", long_help = format!("Select only dead letters that failed at this time or later. {TIME_HELP}"))]
     pub from: Option<String>,
@@ -75,7 +81,7 @@ pub struct Selection {
     pub filter: Filter,
     /// Select only dead letters whose payload has a match for this JSON path
     #[arg(long = "match", value_name = "JSONPATH")]
-    payload: Option<String>,
+    pub payload: Option<String>,
 }
 
 impl Selection {

@@ -1,5 +1,5 @@
 use crate::database::Param;
-use crate::database::dead_letters::{LIST, WHOLE_PAYLOAD};
+use crate::database::dead_letters::{LIST, LIST_MATCHING, WHOLE_PAYLOAD};
 use crate::dlq_cli::arguments::word;
 use crate::dlq_cli::filter::{Filter, check_listed_names};
 use crate::dlq_cli::outcome::{Failure, Outcome};
@@ -16,6 +16,7 @@ use serde_json::Value;
 Examples:
   queen dlq list --queue orders
   queen dlq list --class poison --from '2026-01-31 12:00' --limit 20
+  queen dlq list --job send_invoice --error timeout
   queen dlq list --queue orders --status all --json | jq -r '.records[].id'
   queen dlq list --queue orders --after CURSOR     the next page; the cursor is printed below the table")]
 pub struct List {
@@ -64,10 +65,25 @@ impl List {
     }
 
     async fn page(&self, db: &Session, after: Option<&str>, limit: i32) -> Result<Value, Failure> {
-        let Filter { queue, consumer_group, class, code, fingerprint, from, to } = &self.filter;
+        let Filter { queue, consumer_group, class, code, fingerprint, job, error, from, to } = &self.filter;
         let is_redacted = !self.payload;
         let filter: &[Param<'_>] = &[queue, consumer_group, class, code, fingerprint, &self.status, from, to];
-        db.call(LIST, &[filter, &[&after, &limit, &is_redacted, &WHOLE_PAYLOAD]].concat()).await
+        if job.is_none() && error.is_none() {
+            return db.call(LIST, &[filter, &[&after, &limit, &is_redacted, &WHOLE_PAYLOAD]].concat()).await;
+        }
+        // Each call checks only a part of the dead letters.
+        let (mut records, mut after) = (Vec::new(), after.map(str::to_owned));
+        loop {
+            let missing = limit - records.len() as i32;
+            let rest: [Param<'_>; 7] = [&after, &missing, &is_redacted, &WHOLE_PAYLOAD, &None::<String>, job, error];
+            let mut page = db.call(LIST_MATCHING, &[filter, &rest].concat()).await?;
+            records.extend_from_slice(rows(&page, "records"));
+            after = page["next"].as_str().map(str::to_owned);
+            if after.is_none() || records.len() as i32 >= limit {
+                page["records"] = records.into();
+                return Ok(page);
+            }
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 mod arguments;
 mod discard;
 mod events;
+mod export;
 mod filter;
 mod group;
 mod list;
@@ -18,7 +19,7 @@ mod stats;
 mod table;
 mod terminal;
 
-use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN};
+use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN, SEND_REPAIR};
 use clap::{Args, Subcommand};
 pub use outcome::{Failure, Outcome};
 use session::Session;
@@ -62,12 +63,14 @@ enum Command {
     List(list::List),
     /// Show a dead letter with its error and its history
     Show(show::Show),
+    /// Write dead letters with their payloads to the standard output, as JSON Lines
+    Export(export::Export),
     /// Plan a replay of dead letters, or show the planned replays
     Plan(Box<plan::Plan>),
     /// Approve another person's plan
     #[command(after_help = "\
 Examples:
-  queen dlq plan --status PLAN                 shows the reason, the records and the rate
+  queen dlq plan --status PLAN                 shows the reason, the records, the rate and what a repair changes
   queen dlq approve PLAN --note 'checked the sample'")]
     Approve(plan_steps::Decision),
     /// Start a replay plan, and wait until it stops after its trial messages (the canary)
@@ -105,6 +108,12 @@ Examples:
     Discard(discard::Discard),
     /// Replay a dead letter with a corrected payload
     Repair(repair::Repair),
+    /// Send the corrected payload of a plan that was made with --repair-file
+    SendRepair {
+        /// Id of the replay plan
+        #[arg(value_parser = queen_core::input::id::read)]
+        plan: uuid::Uuid,
+    },
     /// Show numbers, rates and the most frequent failures of dead letters, by queue and consumer group
     Stats(stats::Stats),
     /// Show the audit log: who changed dead letters, groups and queues, when and why
@@ -122,6 +131,7 @@ impl Dlq {
         match self.command {
             Command::List(command) => command.run(db).await,
             Command::Show(command) => command.run(db).await,
+            Command::Export(command) => command.run(db).await,
             Command::Plan(command) => command.run(db).await,
             Command::Approve(command) => command.run(db, APPROVE).await,
             Command::Run(command) => command.run(db, RUN).await,
@@ -133,6 +143,7 @@ impl Dlq {
             Command::ResumeGroup(command) => command.resume(db).await,
             Command::Discard(command) => command.run(db).await,
             Command::Repair(command) => command.run(db).await,
+            Command::SendRepair { plan } => repair::print_sent(db, &db.call(SEND_REPAIR, &[&plan]).await?),
             Command::Stats(command) => command.run(db).await,
             Command::Events(command) => command.run(db).await,
         }

@@ -14,9 +14,11 @@ const NO_ROLE: &str =
     "the login has no role for this: GRANT queen_viewer (to look) or queen_operator (to act) TO the login";
 
 /// Maps SQL names in PostgreSQL's error hints to the equivalent commands and flags of `queen dlq`.
-const COMMANDS: [(&str, &str); 4] = [
+const COMMANDS: [(&str, &str); 6] = [
     ("queen.dlq_approve", "queen dlq approve PLAN"),
     ("queen.dlq_repair", "queen dlq repair"),
+    ("queen.dlq_send_repair", "queen dlq send-repair PLAN"),
+    ("queen.dlq_run", "queen dlq run PLAN"),
     ("max_records", "--max-records"),
     ("in ids", "by --id"),
 ];
@@ -45,6 +47,10 @@ impl Failure {
 
     pub fn needs_approval(text: impl Into<String>) -> Failure {
         Failure { code: 4, text: text.into() }
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
     }
 
     pub fn is_not_found(&self) -> bool {

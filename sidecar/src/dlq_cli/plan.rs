@@ -1,11 +1,11 @@
 use crate::database::dead_letter_actions::NewPlan;
-use crate::database::dead_letters::{HAS_QUEUE, PLAN, PLANS};
+use crate::database::dead_letters::{HAS_QUEUE, PLAN, PLAN_REPAIR, PLANS};
 use crate::dlq_cli::arguments::{Ids, all_ids, ids};
 use crate::dlq_cli::filter::{Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
-use crate::dlq_cli::plan_steps::{paused_groups, print_status};
-use crate::dlq_cli::repair::read_payload;
+use crate::dlq_cli::plan_steps::{other_groups, paused_groups, summary};
+use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{short, table};
 use crate::json::rows;
@@ -63,14 +63,14 @@ pub struct Plan {
     /// Fail if more dead letters than this are selected
     #[arg(long, default_value_t = 100_000, value_parser = integer(i32::MIN..=i32::MAX))]
     max_records: i32,
-    /// File with a corrected payload; once another person has approved the plan, `queen dlq repair` may replay the dead
-    /// letter with it. Requires exactly one --id. The file name - means standard input
+    /// File with a corrected payload; once another person has approved the plan, `queen dlq send-repair` sends
+    /// it. Requires exactly one --id. The file name - means standard input
     #[arg(long, value_name = "FILE")]
     repair_file: Option<PathBuf>,
     /// Show what the planned replay would do, but do not create the plan
     #[arg(long)]
     dry_run: bool,
-    /// Also show the payloads in the sample of the selected dead letters
+    /// Also show the payloads in the sample of the selected dead letters; with --status, the hidden values of a repair
     #[arg(long = "payload")]
     show_payload: bool,
     /// List the planned replays instead of planning a new one
@@ -87,7 +87,7 @@ impl Plan {
             return list(db).await;
         }
         if let Some(plan) = self.status {
-            return print_status(db, &db.call(PLAN, &[&plan]).await?);
+            return self.print_status(db, plan).await;
         }
         self.selection.filter.resolve_times(db).await?;
         let mut new = self.dry_run()?;
@@ -111,6 +111,21 @@ impl Plan {
         let destination = self.destination(db).await?;
         let span = self.selection.filter.repeat_time_span(&mut plan);
         db.print(&plan, || self.describe(&plan, &span, &destination))
+    }
+
+    async fn print_status(&self, db: &Session, plan: Uuid) -> Outcome {
+        let mut status = db.call(PLAN, &[&plan]).await?;
+        let mut text = summary(&status);
+        if status["repairHash"].is_string() && status["endedAt"].is_null() {
+            match db.call(PLAN_REPAIR, &[&plan, &!self.show_payload]).await {
+                Ok(found) => {
+                    text += &format!("\n\n{}", repair::describe(&found));
+                    status["repair"] = found;
+                }
+                Err(failure) => failure.warn(),
+            }
+        }
+        db.print(&status, || text)
     }
 
     /// Returns the plan that the options describe, as a dry run.
@@ -168,6 +183,9 @@ impl Plan {
                  --keep-order skips these dead letters\n"
             );
         }
+        if let Some(groups) = other_groups(plan) {
+            output += &format!("{groups}\n");
+        }
         if let Some(hash) = plan["repairHash"].as_str() {
             output += &format!("the plan is for a repair with a payload whose SHA-256 is {hash}\n");
         }
@@ -179,8 +197,11 @@ impl Plan {
             None => {}
             Some(id) if plan["needsApproval"] == true => {
                 output += &format!("\nnext, another person approves the plan: queen dlq approve {id}");
+                if plan["repairHash"].is_string() {
+                    output += &format!("\nthey see what the repair changes with: queen dlq plan --status {id}");
+                }
             }
-            Some(_) if plan["repairHash"].is_string() => output += "\nnext: queen dlq repair, with this plan's payload",
+            Some(id) if plan["repairHash"].is_string() => output += &format!("\nnext: queen dlq send-repair {id}"),
             Some(id) => output += &format!("\nnext: queen dlq run {id}"),
         }
         output

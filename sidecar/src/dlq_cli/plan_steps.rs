@@ -149,6 +149,7 @@ pub fn summary(status: &Value) -> String {
     if status["repairHash"].is_string() {
         lines.push(format!("the plan is for a repair with a payload whose SHA-256 is {}", name(&status["repairHash"])));
     }
+    lines.extend(other_groups(status));
     let canary = &status["canary"];
     if count(canary, "size") > 0 {
         let of = |key: &str| count(canary, key);
@@ -164,13 +165,27 @@ pub fn summary(status: &Value) -> String {
     for error in rows(status, "errors") {
         lines.push(format!("{} {}: {}", short(&error["state"]), short(&error["dlqId"]), short(&error["error"])));
     }
-    if status["state"] == "approved" && status["repairHash"].is_null() {
-        lines.push(format!("next: queen dlq run {}", of("planId")));
+    if status["state"] == "approved" {
+        let command = if status["repairHash"].is_null() { "run" } else { "send-repair" };
+        lines.push(format!("next: queen dlq {command} {}", of("planId")));
     }
     if status["state"] == "canary_done" {
         lines.push(format!("stopped after the canary; {}", step_after_canary(status)));
     }
     lines.join("\n").replace("; \n", "\n")
+}
+
+/// Names the groups that get messages of a plan, although the dead letters are another group's.
+pub fn other_groups(plan: &Value) -> Option<String> {
+    let others = &plan["otherGroups"];
+    let named = |group: &Value| format!("{} of {}", name(&group["consumerGroup"]), name(&group["queue"]));
+    let names: Vec<String> = rows(others, "sample").iter().map(named).collect();
+    let more = match count(others, "count").saturating_sub(names.len() as u64) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let intro = "other groups also get the messages, even if they have processed them";
+    (!names.is_empty()).then(|| format!("{intro}: {}{more}", names.join(", ")))
 }
 
 /// Returns commands to resume the paused consumer groups that hold up a replay plan's canary (first messages), if any.

@@ -4,6 +4,7 @@ use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::text;
 use clap::Args;
 use queen_core::input::{self, id};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ Examples:
   queen dlq repair 8f1c… --payload-file payload.json --reason 'total was text'
   queen dlq plan --id 8f1c… --repair-file payload.json --reason … --remediation …
                                        if the queue needs an approval: another person approves this payload first
+  queen dlq send-repair PLAN           sends the approved payload
   sed 's/\"twelve\"/12/' payload.json | queen dlq repair 8f1c… --payload-file - --reason 'total was text'")]
 pub struct Repair {
     /// Id of the dead letter
@@ -42,10 +44,25 @@ impl Repair {
         let payload = &read_payload(&self.payload_file)?;
         let Repair { id, reason, queue: to_queue, partition: to_partition, .. } = self;
         let repairing = Repairing { id, payload, reason: Some(reason), to_queue, to_partition };
-        let sent = db.call(Repairing::STATEMENT, &repairing.params()).await?;
-        let [queue, partition, message] = ["queue", "partition", "messageId"].map(|key| text(&sent[key]));
-        db.print(&sent, || format!("repaired: message {message} in queue {queue}, partition {partition}"))
+        print_sent(db, &db.call(Repairing::STATEMENT, &repairing.params()).await?)
     }
+}
+
+pub fn print_sent(db: &Session, sent: &Value) -> Outcome {
+    let [queue, partition, message] = ["queue", "partition", "messageId"].map(|key| text(&sent[key]));
+    db.print(sent, || format!("repaired: message {message} in queue {queue}, partition {partition}"))
+}
+
+/// Says what a planned repair changes. `repair` is a result of `PLAN_REPAIR`.
+pub fn describe(repair: &Value) -> String {
+    let change = match (repair["difference"].as_str(), repair["repaired"].as_str()) {
+        (Some(""), _) => "the payloads look the same, apart from spacing\n".to_owned(),
+        (Some(difference), _) => format!("the repair changes:\n{difference}"),
+        (None, Some(repaired)) => format!("the payloads cannot be compared; the repair sends:\n{repaired}\n"),
+        (None, None) => return "the plan has no payload that can be read; compare the SHA-256".to_owned(),
+    };
+    let hidden = "hidden values may differ, too; operators see them with --payload, which the audit log records";
+    change + if repair["isRedacted"] == true { hidden } else { "" }
 }
 
 /// Reads a payload from a file. Trims whitespace, so that an editor's final newline does not change the payload's hash.

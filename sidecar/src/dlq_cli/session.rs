@@ -29,10 +29,14 @@ impl Session {
     /// Runs a statement, and returns its result as JSON, or null if there is no row. Payloads stay text: see
     /// [`opaque_json`].
     pub async fn call(&self, statement: Statement, params: &[Param<'_>]) -> Result<Value, Failure> {
-        let Some(row) = self.client.query_row(statement, params).await? else { return Ok(Value::Null) };
-        let text: Option<String> = row.try_get(0)?;
+        let text = self.call_for_text(statement, params).await?;
         opaque_json::read(text.as_deref().unwrap_or("null"))
             .map_err(|error| Failure::failed(format!("the database returned invalid JSON: {error}")))
+    }
+
+    pub async fn call_for_text(&self, statement: Statement, params: &[Param<'_>]) -> Result<Option<String>, Failure> {
+        let Some(row) = self.client.query_row(statement, params).await? else { return Ok(None) };
+        Ok(row.try_get(0)?)
     }
 
     /// Prints the result of a command: as JSON if the user has passed `--json`, and otherwise as text.

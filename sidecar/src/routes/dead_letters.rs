@@ -3,7 +3,7 @@
 use super::context::{Context, HandlerResult, ok};
 use super::dlq::check_maintenance;
 use crate::database::dead_letter_actions::{Discarding, Repairing};
-use crate::database::dead_letters::{EVENTS, FAILURES, LIST, LIST_BY_PAYLOAD, NOTE, RECORD, STATS};
+use crate::database::dead_letters::{EVENTS, FAILURES, LIST, LIST_MATCHING, NOTE, RECORD, STATS};
 use crate::database::{CallKind, Param};
 use crate::error::Problem;
 use crate::http::{ids, json_body};
@@ -24,7 +24,7 @@ fn record_id(id: &str) -> Result<Uuid, Problem> {
 
 /// Returns the query parameters that filter and paginate dead letters. `group` is the name of the query parameter that
 /// filters by consumer group.
-async fn filter(context: &Context, group: &str) -> Result<[Option<String>; 9], Problem> {
+pub async fn filter(context: &Context, group: &str) -> Result<[Option<String>; 9], Problem> {
     // Do not treat an empty parameter `code` as missing, because it selects dead letters without an error code.
     let code = context.params.get("code").map(|code| code.replace('\0', "\u{fffd}"));
     let [queue, group, after] = ["queue", group, "after"].map(|name| context.text(name));
@@ -39,14 +39,22 @@ pub async fn list(context: Context) -> HandlerResult {
     let payload_chars = context.number::<i32>("payloadChars")?;
     let mut params: Vec<Param<'_>> = filter.iter().map(|value| value as Param<'_>).collect();
     params.extend([&limit as Param<'_>, &is_redacted, &payload_chars]);
-    if payload.is_none() {
+    let (job, error) = (context.text("job"), context.text("error"));
+    if payload.is_none() && job.is_none() && error.is_none() {
         return context.query(LIST, &params).await;
     }
+    if payload.is_some() {
+        warn_of_unusable_keys(&context).await;
+    }
+    params.extend([&payload as Param<'_>, &job, &error]);
+    context.query(LIST_MATCHING, &params).await
+}
+
+/// For a request that filters by payload.
+pub async fn warn_of_unusable_keys(context: &Context) {
     if super::health::key_problem(&context.app).await.is_some() {
         context.caller.remarks.warn("the encryption keys cannot be used; encrypted payloads match nothing");
     }
-    params.push(&payload);
-    context.query(LIST_BY_PAYLOAD, &params).await
 }
 
 pub async fn failures(context: Context) -> HandlerResult {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 const SEARCH: Statement = "SELECT json_build_object('partitionIds', s.partition_ids, 'offsets', s.offsets, 'next', s.next, \
      'searched', json_build_object('messages', s.searched, 'back', s.back, 'complete', s.next IS NULL))::text \
-     FROM queen.search_messages($1::text::jsonpath, $2, $3, $4::text::timestamptz, $5::text::timestamptz, $6, $7, $8, redacted => $9) s";
+     FROM queen.search_messages(queen.payload_filter($1::text), $2, $3, $4::text::timestamptz, $5::text::timestamptz, $6, $7, $8, redacted => $9) s";
 /// Finds a queue's new messages. The JSON field `milliseconds` is the query's execution time inside PostgreSQL.
 const TAIL: Statement = "SELECT json_build_object('partitionIds', t.partition_ids, 'offsets', t.offsets, 'next', t.next, 'skipped', t.skipped, \
          'milliseconds', (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000)::int)::text \

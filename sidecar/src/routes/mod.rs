@@ -8,6 +8,7 @@ mod console;
 mod consumer_groups;
 mod context;
 mod counts;
+mod dead_letter_export;
 mod dead_letters;
 mod dlq;
 mod health;
@@ -129,6 +130,7 @@ fn dead_letter_routes() -> Router<Shared> {
         .route("/api/v1/dlq", get(dlq::list).delete(dlq::purge))
         .route("/api/v1/dlq/{id}/replay", post(dlq::replay))
         .route("/api/v1/dlq/list", get(dead_letters::list))
+        .route("/api/v1/dlq/export", get(dead_letter_export::export))
         .route("/api/v1/dlq/failures", get(dead_letters::failures))
         .route("/api/v1/dlq/stats", get(dead_letters::stats))
         .route("/api/v1/dlq/events", get(dead_letters::events))
@@ -139,6 +141,8 @@ fn dead_letter_routes() -> Router<Shared> {
         .route("/api/v1/dlq/plans", get(replay_plans::list).post(replay_plans::create))
         .route("/api/v1/dlq/plans/{id}", get(replay_plans::one))
         .route("/api/v1/dlq/plans/{id}/records", get(replay_plans::records))
+        .route("/api/v1/dlq/plans/{id}/repair", get(replay_plans::repair))
+        .route("/api/v1/dlq/plans/{id}/send-repair", post(replay_plans::send_repair))
         .route("/api/v1/dlq/plans/{id}/approve", post(replay_plans::approve))
         .route("/api/v1/dlq/plans/{id}/run", replay_plans::step(RUN))
         .route("/api/v1/dlq/plans/{id}/widen", post(replay_plans::widen))

@@ -1,9 +1,12 @@
 //! `/api/v1/dlq/plans…`: manages replay plans, which are lists of dead letters to push again at a limited rate.
 
 use super::context::{Context, HandlerResult, json, ok};
+use super::dlq::check_maintenance;
 use super::inputs::{integer, invalid};
 use crate::database::dead_letter_actions::NewPlan;
-use crate::database::dead_letters::{APPROVE, CANCEL, EFFECT, PLAN, PLAN_RECORDS, PLANS, WIDEN, unproven};
+use crate::database::dead_letters::{
+    APPROVE, CANCEL, EFFECT, PLAN, PLAN_RECORDS, PLAN_REPAIR, PLANS, SEND_REPAIR, WIDEN, unproven,
+};
 use crate::database::{Call, CallKind, Param, Statement};
 use crate::error::Problem;
 use crate::http::{ids, json_body};
@@ -38,6 +41,23 @@ pub async fn one(context: Context, Path(id): Path<String>) -> HandlerResult {
 pub async fn records(context: Context, Path(id): Path<String>) -> HandlerResult {
     let (id, state, after) = (plan_id(&id)?, context.text("state"), context.number::<i32>("after")?);
     context.query(PLAN_RECORDS, &[&id, &state, &after, &context.limit()?.min(MAX_RECORDS)]).await
+}
+
+pub async fn repair(context: Context, Path(id): Path<String>) -> HandlerResult {
+    // The audit log may need the caller's name, which plain queries do not pass.
+    let params: [Param<'_>; 2] = [&plan_id(&id)?, &context.is_redacted()?];
+    let call = Call::new(CallKind::Expensive, context.caller.tenant, PLAN_REPAIR, &params);
+    let found = context.app.database.call_with(Call { actor: context.caller.subject.as_deref(), ..call }).await?;
+    if found.is_empty() {
+        return Err(Problem::new(StatusCode::NOT_FOUND, "this replay plan is not for a repair"));
+    }
+    Ok(json(StatusCode::OK, found))
+}
+
+pub async fn send_repair(context: Context, Path(id): Path<String>, body: Bytes) -> HandlerResult {
+    let [] = json_body::strict_optional_object(&body, &[])?;
+    check_maintenance(&context.app)?;
+    Ok(ok(&context.change(SEND_REPAIR, &[&plan_id(&id)?]).await?))
 }
 
 pub async fn create(context: Context, body: Bytes) -> HandlerResult {

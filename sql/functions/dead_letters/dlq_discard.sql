@@ -53,8 +53,9 @@ BEGIN
         RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
     END IF;
     PERFORM queen.check_note('note', note), queen.check_note('filter', filter::text);
-    -- dlq_tally has the counts for all other keys, so the dry run reads no dead letters.
-    IF dry_run AND NOT filter ?| ARRAY['from', 'to', 'payload', 'overtaken'] THEN
+    -- dlq_tally has the counts for these keys, so the dry run reads no dead letters.
+    IF dry_run AND (CASE WHEN jsonb_typeof(filter) = 'object'
+                         THEN filter - ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] = '{}' END) THEN
         -- This call only checks the filter.
         PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
         SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t

@@ -4,9 +4,8 @@
 -- consumer that passes `x-causation-id` to queen.process_once skips it if it has processed the original. The dead
 -- letter gets the status replayed, and the audit log the hashes of both payloads.
 --
--- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. The plan stores only a hash, so
--- send the payload to the approver, who compares its SHA-256 with repairHash. Then pass the same payload, byte for
--- byte, and the same destination. The repair completes the plan.
+-- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
+-- queen.dlq_send_repair, or pass the same payload, byte for byte, and the same destination. The repair completes the plan.
 --
 -- Arguments:
 --   dlq_id        Id of the dead letter, which must be pending or approved.

@@ -6,6 +6,7 @@
 --                pending.
 --   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
+--                job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
 --                no leaves out dead letters that queen.dlq_overtaken returns.
 --   max_records  Return at most this many records.
@@ -38,17 +39,21 @@ BEGIN
         RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
     END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter) k
-     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'from', 'to', 'payload', 'overtaken')
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, from, to, payload and overtaken.';
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload and overtaken.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
     END IF;
-    path := (filter ->> 'payload')::jsonpath;
+    -- An empty variable of a script must not select everything.
+    IF filter ->> 'error' = '' THEN
+        RAISE EXCEPTION 'the key "error" of filter must not be empty' USING ERRCODE = '22023';
+    END IF;
+    path := queen.payload_filter(filter ->> 'payload');
     since := queen.read_time(filter ->> 'from', 'from');
     until := queen.read_time(filter ->> 'to', 'to');
     IF filter ?| ARRAY['from', 'to'] THEN
@@ -78,6 +83,8 @@ BEGIN
            AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
            AND (filter ->> 'code' IS NULL OR r.error_code = filter ->> 'code')
            AND (filter ->> 'fingerprint' IS NULL OR r.fingerprint = filter ->> 'fingerprint')
+           AND (filter ->> 'job' IS NULL OR r.job = filter ->> 'job')
+           AND (filter ->> 'error' IS NULL OR strpos(lower(r.error), lower(filter ->> 'error')) > 0)
            AND (since IS NULL OR r.failed_at >= since)
            AND (until IS NULL OR r.failed_at < until)
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.

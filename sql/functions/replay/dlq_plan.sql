@@ -23,9 +23,9 @@
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
 --   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
---                 fingerprint, from and to (failed_at is at or after from, and before to), and payload (a jsonpath
---                 whose first result is neither missing nor false nor null). {"overtaken": "no"} leaves out the
---                 overtaken ones, however many there are.
+--                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
+--                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
+--                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -36,21 +36,26 @@
 --   expires_in    After this time, the plan can no longer be approved, started or continued; at most 30 days.
 --   max_records   Refuse the plan if it selects more dead letters than this; at most 1000000.
 --   dry_run       If true, return the plan without storing it.
---   repair        The corrected payload for the one dead letter in ids. The plan stores only its hash. After the
---                 approval, call queen.dlq_repair with this payload; queen.dlq_run refuses such a plan.
+--   repair        The corrected payload for the one dead letter in ids. queen.dlq_plan_repair shows it, and
+--                 queen.dlq_send_repair sends it; queen.dlq_run refuses such a plan. The plan keeps it until it ends,
+--                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
+--                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "sample"}.
+--         "digest", "expiresAt", "repairHash", "otherGroups", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
 --         - repairHash: the SHA-256 of repair in hex, or null.
+--         - otherGroups: {"count", "sample"}, the groups that also get messages of the plan, even if they have processed
+--           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
 --           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
 --           second.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
---         contains "[REDACTED]"); QN010 (the filter must read an encrypted payload, and the keys are invalid).
+--         contains "[REDACTED]"); QN003 (repair is too large);
+--         QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
@@ -107,10 +112,6 @@ BEGIN
     IF repair IS NOT NULL AND cardinality(ids) IS DISTINCT FROM 1 THEN
         RAISE EXCEPTION 'a repair is of one record' USING ERRCODE = '22023', HINT = 'Give its id, alone, in ids.';
     END IF;
-    IF position('[REDACTED]' IN repair::text) > 0 THEN
-        RAISE EXCEPTION 'the payload has redacted values'
-              USING ERRCODE = 'QN002', HINT = 'Take what stands for "[REDACTED]" from its source.';
-    END IF;
     FOREACH bad IN ARRAY ARRAY[dlq_plan.to_queue, dlq_plan.to_partition] LOOP
         IF btrim(bad) = '' OR length(bad) > 255 OR bad ~ '[[:cntrl:]]' THEN
             RAISE EXCEPTION 'the destination has a name that is not allowed' USING ERRCODE = 'QN001';
@@ -125,13 +126,17 @@ BEGIN
     END IF;
     chosen := coalesce(chosen, '{}');
 
+    WITH source AS MATERIALIZED (
+        SELECT r.queue, r.consumer_group, count(*) AS n
+          FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY 1, 2)
     SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.queue, 'records', q.n, 'needsApproval', q.needs)
-                              ORDER BY q.queue), '[]'), coalesce(bool_or(q.needs), false)
-      INTO queues, plan.needs_approval
-      FROM (SELECT r.queue, count(*) AS n, coalesce((
+                              ORDER BY q.queue), '[]'), coalesce(bool_or(q.needs), false),
+           (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', s.queue, 'consumerGroup', s.consumer_group)), '[]') FROM source s)
+      INTO queues, plan.needs_approval, plan.sources
+      FROM (SELECT s.queue, sum(s.n) AS n, coalesce((
                      SELECT o.options::jsonb @> '{"requireApproval": true}'
-                       FROM queen.queue o WHERE o.tenant = me AND o.name = r.queue), false) AS needs
-              FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY r.queue) q;
+                       FROM queen.queue o WHERE o.tenant = me AND o.name = s.queue), false) AS needs
+              FROM source s GROUP BY s.queue) q;
     SELECT coalesce(jsonb_agg(jsonb_build_object(
                'dlqId', r.id, 'queue', r.queue, 'partition', r.partition, 'consumerGroup', r.consumer_group,
                'messageId', r.message_id, 'transactionId', r.transaction_id, 'failureClass', r.failure_class,
@@ -188,6 +193,10 @@ BEGIN
     plan.expires_at := clock_timestamp() + expires_in;
     plan.planned := cardinality(chosen);
     plan.repair_hash := encode(sha256(convert_to(repair::text, 'UTF8')), 'hex');
+    IF repair IS NOT NULL THEN
+        SELECT s.payload, s.is_encrypted INTO plan.repair_payload, plan.repair_is_encrypted
+          FROM queen.seal_repair(coalesce(chosen[1], gen_random_uuid()), repair, plan.to_queue) s;
+    END IF;
     plan.planned_by := queen.actor();
     plan.planned_at := clock_timestamp();
     plan.digest := queen.replay_digest(plan, chosen);
@@ -209,7 +218,8 @@ BEGIN
         'planId', CASE WHEN NOT coalesce(dry_run, false) THEN plan.plan_id END, 'planned', plan.planned,
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
-        'repairHash', plan.repair_hash, 'sample', sample) || coalesce(late, '{}');
+        'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
+        'sample', sample) || coalesce(late, '{}');
 END
 $$;
 

@@ -13,7 +13,8 @@
 -- Result: {"planId", "state", "phase", "planned", "moved", "duplicate", "failed", "gone", "refused", "remaining",
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
---         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}.
+--         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
+--         "otherGroups"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
@@ -22,6 +23,7 @@
 --           "settled", "stillPending"}, for the messages of the canary.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
+--         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
 -- Errors: QN020 (no such plan).
 -- Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
@@ -68,7 +70,8 @@ BEGIN
         'plannedBy', p.planned_by, 'plannedAt', p.planned_at, 'approvedBy', p.approved_by, 'approvedAt', p.approved_at,
         'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
-        'pausedGroups', coalesce(paused, '[]'));
+        'pausedGroups', coalesce(paused, '[]'),
+        'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END);
 END
 $$;
 

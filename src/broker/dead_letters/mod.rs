@@ -3,5 +3,6 @@
 pub mod delete;
 pub mod file;
 pub mod plan;
+pub mod repair;
 pub mod replay;
 pub mod view;

@@ -1,4 +1,4 @@
-//! Replays lists of dead letters (replay plans) in batches, and replays single dead letters with a corrected payload.
+//! Replays lists of dead letters (replay plans) in batches.
 //! [`queen_core::replay_plan`] defines the states of a replay plan, and the steps that each state allows.
 
 use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
@@ -9,8 +9,7 @@ use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::replay_item::{self, Outcome};
-use crate::tables::{dead_letter, dlq_event, replay_plan};
-use queen_core::redact::payload_hash;
+use crate::tables::{dead_letter, planned_repair, replay_plan};
 use queen_core::replay_plan::{Plan, State, Step, is_temporary};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
@@ -25,9 +24,7 @@ const BLOCKED_PAUSE: i64 = 250_000;
 pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value> {
     limits::check_note("note", note.unwrap_or_default())?;
     let actor = settings::actor()?;
-    let Some(mut plan) = replay_plan::lock(settings::tenant()?, plan_id) else {
-        return Err(error(ErrorKind::PlanNotFound, format!("there is no replay plan {}", id::format(plan_id))));
-    };
+    let mut plan = replay_plan::lock(settings::tenant()?, plan_id).ok_or_else(|| no_such_plan(plan_id))?;
     plan.apply(step, &actor, clock::now(), || replay_plan::contents(plan_id))?;
     let detail = match step {
         Step::Approve | Step::Cancel => json!({"note": note}),
@@ -43,39 +40,8 @@ pub fn take_step(plan_id: u128, step: Step, note: Option<&str>) -> Result<Value>
     Ok(replay_plan::status(plan_id))
 }
 
-/// Replays a dead letter with an edited payload. If a plan to replay this edited payload was approved, marks that plan
-/// as done. Returns an error if the replay plan was changed after its approval. Returns `DeadLetterNotFound` if the
-/// dead letter does not exist. Also returns the errors of [`crate::broker::dead_letters::replay::replay`].
-pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
-    let (tenant, actor, hash) = (settings::tenant()?, settings::actor()?, payload_hash(payload.as_bytes()));
-    // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
-    let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash))
-        .and_then(|plan_id| replay_plan::lock(tenant, plan_id))
-        .filter(|plan| plan.state == State::Approved);
-    if let Some(plan) = &mut plan {
-        let plan_id = plan.id;
-        plan.apply(Step::Repair, &actor, clock::now(), || replay_plan::contents(plan_id))?;
-    }
-    let Some(record) = dead_letter::lock(tenant, dlq_id) else {
-        let message = format!("there is no dead letter {} to repair", id::format(dlq_id));
-        return Err(error(ErrorKind::DeadLetterNotFound, message));
-    };
-    let replayed = replay_and_keep(&record, to, Some(payload))?
-        .ok_or_else(|| error(ErrorKind::Internal, "the repaired message was not appended"))?;
-    let mut detail = replayed.lineage(&record);
-    detail["reason"] = reason.into();
-    detail["originalPayloadHash"] = record.payload_hash.as_deref().into();
-    detail["payloadHash"] = hash.into();
-    if let Some(plan) = plan {
-        let outcome = Outcome { n: 0, state: "moved", error: None, detail: Some(detail) };
-        replay_item::save_outcomes(plan.id, &actor, &[outcome], clock::now());
-        replay_plan::save(&plan, &actor, "done", json!({}));
-    } else {
-        dlq_event::note("repaired", Some(dlq_id), Some(&record.queue), &detail);
-    }
-    let mut result = replayed.json(&record, "repaired");
-    result["partitionId"] = id::format(replayed.partition_id).into();
-    Ok(result)
+pub fn no_such_plan(plan_id: u128) -> queen_core::Error {
+    error(ErrorKind::PlanNotFound, format!("there is no replay plan {}", id::format(plan_id)))
 }
 
 pub struct Batch {
@@ -124,8 +90,14 @@ fn unless_blocked<T>(work: impl FnOnce() -> Result<T>) -> Option<T> {
     }
 }
 
+/// Ends the expired plans of all tenants, and deletes the corrected payloads that have lost their dead letter.
+pub fn tidy() {
+    end_expired_plans(None);
+    planned_repair::delete_orphans();
+}
+
 /// Ends the expired replay plans of a tenant, or of all tenants if `tenant` is `None`.
-pub fn end_expired_plans(tenant: Option<u128>) {
+fn end_expired_plans(tenant: Option<u128>) {
     for mut plan in replay_plan::lock_expired(tenant, clock::now()) {
         plan.state = State::Expired;
         replay_plan::save(&plan, "queen", "expired", json!({}));

@@ -19,7 +19,7 @@ use crate::broker::produce::message::{Push, TransactionPhase};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::tables::dead_letter_record::Record;
-use crate::tables::{compatible_release, dead_letter, partition, queue, replay_plan};
+use crate::tables::{compatible_release, dead_letter, partition, planned_repair, queue, replay_plan};
 use queen_core::options::Interface;
 use queen_core::redact::payload_hash;
 use queen_core::{id, names, replay_headers};
@@ -102,6 +102,15 @@ fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaire
         || replay_plan::find_approval(record.id, to.queue, to.partition, repair_hash.as_deref()).is_some()
     {
         return Ok(());
+    }
+    if let Some(hash) = &repair_hash
+        && let Some((plan_id, approved_hash)) = planned_repair::find_approved(record.id, hash)
+    {
+        let what = if *hash == approved_hash { "destination" } else { "text of the payload" };
+        let message = format!("the {what} differs from the approved one of replay plan {}", id::format(plan_id));
+        return Err(error(ErrorKind::ApprovalRequired, message).with_hint(
+            "Send what was approved with queen.dlq_send_repair, or make a new plan. Spaces and line ends count, too.",
+        ));
     }
     let (replayed, hint) = match repaired {
         None => (

@@ -43,18 +43,22 @@ impl PayloadReader {
         if record.redaction != ENCRYPTED || self.may_see_all() {
             return Ok(VisiblePayload { text, is_encrypted });
         }
+        let redacted = self.redact(record, if is_encrypted { "" } else { &text })?;
+        Ok(VisiblePayload { text: Cow::Owned(redacted), is_encrypted: false })
+    }
+
+    /// Hides the values that the queue of a dead letter does not allow.
+    pub fn redact(&mut self, record: &Record, payload: &str) -> Result<String> {
         if !self.allowed_paths.contains_key(&record.queue) {
             // Use the queue's current list of fields exempt from redaction, not the list from when the message failed.
             let queue = queue::find(&Tables::default(), record.tenant, &record.queue)?;
             let paths = queue.map(|queue| AllowedPaths::from_stored(&queue.options.redaction_allow));
             self.allowed_paths.insert(record.queue.clone(), paths.unwrap_or_default());
         }
-        let readable = if is_encrypted { "" } else { &text };
-        let redacted = redact(readable, &self.allowed_paths[&record.queue]);
-        Ok(VisiblePayload { text: Cow::Owned(redacted), is_encrypted: false })
+        Ok(redact(payload, &self.allowed_paths[&record.queue]))
     }
 
-    fn may_see_all(&self) -> bool {
+    pub fn may_see_all(&self) -> bool {
         self.redaction == Redaction::ByPrivilege
             && *self.may_replay.get_or_init(|| privilege::may_execute("dlq_move_v1"))
     }

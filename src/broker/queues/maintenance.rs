@@ -148,7 +148,7 @@ fn tidy() -> Tidied {
     failed_attempt::remove_outdated();
     worker_report::remove_old();
     let processed = delete_processed();
-    plan::end_expired_plans(None);
+    plan::tidy();
     Tidied { orphans, processed }
 }
 

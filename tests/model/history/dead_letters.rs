@@ -150,6 +150,40 @@ impl History {
         planned.iter().for_each(|(_, key, _)| self.set_status(key, Some("replayed")));
     }
 
+    /// Plans a repair, reads it, and sends it as another person.
+    pub(super) fn planned_repair(&mut self) {
+        if self.pending_dead_letters().is_empty() {
+            return;
+        }
+        self.end_all_transactions();
+        let pending = self.pending_dead_letters();
+        let Some((id, key, dead_letter)) = self.random.any(&pending) else { return };
+        let mut push = Push { key: None, number: self.next_number(), ..replay(&id, &dead_letter) };
+        if self.random.once_in(3) {
+            (push.queue, push.partition) = (self.random_queue(), self.random_partition());
+        }
+        let payload = format!(r#"{{"n": {}}}"#, push.number);
+        let connection = self.session().connection.clone();
+        connection.read("SET queen.actor = 'ada'");
+        let target = format!("to_queue => '{}', to_partition => '{}'", push.queue, push.partition);
+        let plan =
+            self.call(&format!("SELECT queen.dlq_plan('why', 'how', '{{{id}}}', repair => '{payload}', {target})"));
+        let plan = plan.expect("nothing to wait for")["planId"].text().to_owned();
+        connection.read("SET queen.actor = 'bob'");
+        let kept = format!("SELECT coalesce(repaired = '{payload}', false) FROM queen.dlq_plan_repair('{plan}')");
+        ensure!(self.call(&kept).is_some_and(|same| same.is_true()), "the plan does not show its payload");
+        let send = format!("SELECT queen.dlq_send_repair('{plan}')");
+        if self.state().options(dead_letter.queue).is_on("requireApproval") {
+            ensure!(self.try_call(&send, &["QN022"]).is_err(), "a repair is sent without approval");
+            self.call(&format!("SELECT queen.dlq_approve('{plan}')"));
+        }
+        self.call(&send).expect("nothing to wait for");
+        self.store_replays(vec![push]);
+        self.set_status(&key, Some("replayed"));
+        ensure!(self.call(&kept).is_some_and(|same| !same.is_true()), "an ended plan keeps its payload");
+        connection.read("RESET queen.actor");
+    }
+
     pub(super) fn remove_dead_letters(&mut self, kind: Removal) {
         let pending = self.pending_dead_letters();
         let Some((id, key, chosen)) = self.random.any(&pending) else { return };

@@ -69,6 +69,7 @@ const STEPS: &[Step] = &[
     ("finish_restore", 2, Autocommit, History::finish_restore),
     ("replay_one", 6, FreshSnapshots, History::replay_one),
     ("replay_plan", 2, Autocommit, History::replay_plan),
+    ("planned_repair", 2, Autocommit, History::planned_repair),
     ("dlq_discard", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::Discard)),
     ("dlq_delete_row", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::DeleteRow)),
     ("dlq_delete", 1, FreshSnapshots, |history| history.remove_dead_letters(Removal::DeleteMessage)),

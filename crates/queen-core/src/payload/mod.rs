@@ -4,6 +4,7 @@
 //! `\u0000` and lone surrogates stay unchanged. The check needs no recursion, so payloads can be nested to any depth.
 
 mod acks;
+mod indent;
 mod items;
 mod operations;
 mod raw;
@@ -11,6 +12,7 @@ mod requests;
 mod timers;
 
 pub use acks::{AckItem, parse_acks};
+pub use indent::indent;
 pub use items::{DEFAULT_PARTITION, PushItem, parse_http_items, parse_items_with_producer, parse_push_items};
 pub use operations::{Operation, TransactionRequest, parse_transaction};
 pub use raw::{not_null, read_object, text};

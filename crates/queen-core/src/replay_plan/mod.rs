@@ -91,7 +91,7 @@ impl Step {
             Self::Resume => ("resumed", &[Paused], Running),
             Self::Widen => ("widened", &[CanaryDone], Running),
             Self::Cancel => ("cancelled", &[Planned, Approved, Running, Paused, CanaryDone], Cancelled),
-            Self::Repair => ("carried out", &[Approved], Done),
+            Self::Repair => ("carried out", &[Planned, Approved], Done),
         }
     }
 
@@ -183,7 +183,7 @@ impl Plan {
             return self.refuse(ErrorKind::PlanState, &problem, None);
         }
         if step == Step::Run && self.is_repair {
-            let hint = "Call queen.dlq_repair with the payload that the plan was made with.";
+            let hint = "Call queen.dlq_send_repair.";
             return self.refuse(ErrorKind::PlanState, "is for a repair: it cannot be started", Some(hint));
         }
         if step.needs_valid_plan() {
@@ -211,7 +211,7 @@ impl Plan {
         if contents.size != self.size || !contents.has_same_digest {
             return self.refuse(ErrorKind::PlanAltered, "is not what was planned", Some("Make a new plan."));
         }
-        if step == Step::Run && contents.needs_approval && self.approved_by.is_none() {
+        if matches!(step, Step::Run | Step::Repair) && contents.needs_approval && self.approved_by.is_none() {
             let hint = "Another person must call queen.dlq_approve.";
             return self.refuse(ErrorKind::ApprovalRequired, "is not approved", Some(hint));
         }

@@ -48,7 +48,10 @@ const STEPS: [Step; 7] = [Step::Approve, Step::Run, Step::Pause, Step::Resume, S
 fn each_state_allows_only_its_steps() {
     use State::{Approved, CanaryDone, Cancelled, Done, Expired, Paused, Planned, Running};
     for (state, allowed) in [
-        (Planned, vec![(Step::Approve, Approved), (Step::Run, Running), (Step::Cancel, Cancelled)]),
+        (
+            Planned,
+            vec![(Step::Approve, Approved), (Step::Run, Running), (Step::Cancel, Cancelled), (Step::Repair, Done)],
+        ),
         (Approved, vec![(Step::Run, Running), (Step::Cancel, Cancelled), (Step::Repair, Done)]),
         (Running, vec![(Step::Pause, Paused), (Step::Cancel, Cancelled)]),
         (Paused, vec![(Step::Resume, Running), (Step::Cancel, Cancelled)]),

@@ -17,6 +17,9 @@ const PROTECTION: Record<string, string> = {
     encrypted: "Stored encrypted, shown redacted. A replay sends the whole message.",
 }
 
+/** A consumer may report its whole stack trace as the error. */
+const linesOf = (record: DeadLetter) => (record.error ?? record.reason).trim().split(/\r?\n/)
+
 export function DeadLetterPage() {
     const { id = "", plan, repair: repairing } = view.value.params
     const loaded = useLoaded(id, () => getDeadLetter(id, LONGEST), 10)
@@ -24,7 +27,7 @@ export function DeadLetterPage() {
         <p class="path"><Link to={{ page: "dead-letters", params: {} }}>Dead letters</Link> / <Link
             to={{ page: "dead-letters", params: { queue: record.queue, group: record.consumerGroup } }}>{visibleName(record.queue)}, {groupName(record.consumerGroup)}</Link></p>
         <h1 class="mono">{visibleName(record.transactionId)}</h1>
-        <p>{visible(record.error ?? record.reason)}</p>
+        <p>{visible(linesOf(record)[0]!)}</p>
         <div class={`split ${plan || repairing ? "chosen" : ""}`}>
             <section>
                 {record.status === "pending" && <p class="actions">
@@ -54,6 +57,10 @@ export function DeadLetterPage() {
                     : repairing && record.payloadBytes > LONGEST ? <p>This payload is too long for this page. Correct it in a file, and send it with <code>queen dlq repair</code>.</p>
                     : repairing ? <Repair record={record} done={loaded.reload} />
                         : <>
+                            {linesOf(record).length > 1 && <>
+                                <h2>Error</h2>
+                                <Traceback text={record.error ?? record.reason} name="Error" />
+                            </>}
                             {record.traceback && <>
                                 <h2>Traceback</h2>
                                 <Traceback text={record.traceback} />
@@ -143,7 +150,7 @@ function Repair({ record, done }: { record: DeadLetter; done: () => void }) {
         </label>
         {refused && <Problem text={refused.text} />}
         {refused?.status === 403 && <p>
-            Plan this repair, and let another person approve it. Keep the payload: the console does not store it, and you need exactly this text afterwards.
+            Plan this repair, and let another person approve it. They see what it changes.
         </p>}
         <p class="actions">
             <button class="primary" disabled={!!wrong || text === before}>Send corrected message</button>

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks"
 import { type Params, change, view } from "../address.ts"
-import { DEFAULT_MAX_RECORDS, type FailureGroup, type Filter, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
+import { DEFAULT_MAX_RECORDS, type FailureGroup, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
+import type { DeadLetterFilter as Filter } from "../dead-letter-api.ts"
 import { count, errorText, groupName, number, visible, visibleName } from "../format.ts"
 import { useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
@@ -8,14 +9,16 @@ import { sample } from "../sample.ts"
 import { At, Facts, Link, Runbook, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
+import { ExportButton } from "../parts/export.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { PauseButton } from "../parts/group.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { DeadLetterPayload, LONGEST } from "../parts/payload.tsx"
 import { PlanForm, effectOf, orderOf } from "../parts/plan-form.tsx"
 import { LastHour } from "../parts/track.tsx"
+import { SimilarQueues, useUnknownQueue } from "../parts/unknown-queue.tsx"
 
-const FILTERS = ["queue", "group", "class", "code", "fingerprint", "status", "from", "to", "payload"] as const
+const FILTERS = ["queue", "group", "class", "code", "fingerprint", "status", "from", "to", "job", "error", "payload"] as const
 const CLASSES = ["transient", "unknown", "permanent", "poison", "malformed", "expired", "policy"]
 const RETRIED = ["transient", "unknown"]
 
@@ -28,14 +31,18 @@ function selectionOf({ group, status: _, ...others }: Filter): Selection {
     return { filter: Object.keys(filter).length ? filter : { from: "-infinity" } }
 }
 
+/** An error can be a whole stack trace, which the page of its dead letter shows. */
+const errorLine = ({ job, error }: Parameters<typeof errorText>[0]) => errorText({ job, error: error?.trim().replace(/\r?\n.*/s, " …") ?? null })
+
 const keyOf = (failure: FailureGroup) => JSON.stringify([failure.fingerprint, failure.queue, failure.group])
 const isOpen = (filter: Filter) => !filter.status || filter.status === "pending"
+/** Only the list of messages has these filters, and it does not count their matches. */
+const isSearch = ({ job, error, payload }: Filter) => !!(job || error || payload)
 
 export function DeadLetters() {
     const { params } = view.value
     const filter = filterOf(params)
-    // Only the list of messages can be filtered by payload.
-    return params.show === "messages" || filter.payload ? <Messages filter={filter} /> : <Failures filter={filter} />
+    return params.show === "messages" || isSearch(filter) ? <Messages filter={filter} /> : <Failures filter={filter} />
 }
 
 function Failures({ filter }: { filter: Filter }) {
@@ -43,6 +50,7 @@ function Failures({ filter }: { filter: Filter }) {
     const loaded = useList(JSON.stringify(filter), (after?: string) => getFailures(filter, after), 30, sample.value?.totals.deadLetters)
     const all = loaded.data?.failures ?? []
     const stable = useStableOrder(all, keyOf)
+    const unknown = useUnknownQueue(filter.queue, loaded.fresh && all.length === 0)
     const isChosen = (failure: FailureGroup) => (params.row ? keyOf(failure) === params.row : loaded.data?.total === 1)
     const listed = all.find(isChosen)
     // The address can name a failure that is on another page of the list.
@@ -56,12 +64,12 @@ function Failures({ filter }: { filter: Filter }) {
     return <div class={`split ${(params.row && chosen) || planning ? "chosen" : ""}`}>
         <section>
             <Show loaded={loaded} page="Dead letters">
-                {data => <h1>{headline(filter, data.messages, ` in ${count(data.total, "failure")}`, data.failures.length === data.total && data.failures.every(failure => !failure.pending))}</h1>}
+                {data => <h1>{unknown?.headline ?? headline(filter, data.messages, ` in ${count(data.total, "failure")}`, data.failures.length === data.total && data.failures.every(failure => !failure.pending))}</h1>}
             </Show>
             <DeadLetterFilter filter={filter} />
-            <Tabs />
+            <Tabs filter={filter} isEmpty={all.length === 0} />
             {loaded.data && <>
-                {all.length === 0 ? <Empty filter={filter} /> : <table class="failures" {...stable.hold}>
+                {unknown ? <SimilarQueues names={unknown.similar} /> : all.length === 0 ? <Empty filter={filter} /> : <table class="failures" {...stable.hold}>
                     <thead><tr>
                         <th scope="col">Failure</th><th scope="col">Where</th><th scope="col" class="n">Messages</th>
                         <th scope="col">Last hour</th><th scope="col" class="n">Began</th>
@@ -69,7 +77,7 @@ function Failures({ filter }: { filter: Filter }) {
                     <tbody>{stable.items.map(failure => <tr key={keyOf(failure)} class={failure === chosen ? "selected" : ""}>
                         <td class="first title">
                             <Link data-row to={{ page: "dead-letters", params: { ...params, row: keyOf(failure), plan: undefined } }}
-                                aria-current={failure === chosen ? "true" : undefined}>{errorText(failure)}</Link>
+                                aria-current={failure === chosen ? "true" : undefined}>{errorLine(failure)}</Link>
                             <small><Kind name={failure.class} code={failure.code} /></small>
                         </td>
                         <td class="second">{visibleName(failure.queue)}<small>{groupName(failure.group)}</small></td>
@@ -88,7 +96,7 @@ function Failures({ filter }: { filter: Filter }) {
 
 function headline(filter: Filter, messages: number, where: string, approved = false) {
     if (!isOpen(filter)) return `${count(messages, filter.status === "all" ? "dead letter" : `${filter.status} dead letter`)}${where}`
-    if (messages === 0) return "No dead letters wait for a decision"
+    if (messages === 0) return isSearch(filter) ? "No waiting dead letter matches" : "No dead letters wait for a decision"
     return `${count(messages, "message")}${where} ${messages === 1 ? "waits" : "wait"} ${approved ? "in an approved replay" : "for a decision"}`
 }
 
@@ -113,7 +121,8 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
     return <FilterLine
         words={[
             filter.queue ?? "any queue", filter.group ?? "any group", filter.class, filter.code, filter.fingerprint && "one failure",
-            isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter), filter.payload,
+            isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter),
+            filter.job && `job ${filter.job}`, filter.error && `error contains “${filter.error}”`, filter.payload,
         ]}
         all={Object.keys(filter).length ? { show: view.value.params.show } : undefined} reset={{ row: undefined, plan: undefined }}
     >
@@ -121,17 +130,31 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
         <Choice name="class" title="Class" value={filter.class} of={[["", "any"], ...CLASSES.map((name): [string, string] => [name, name])]} />
         {text("code", "Code")}{text("fingerprint", "Fingerprint")}
         <Choice name="status" title="Status" value={filter.status} of={[["", "waiting"], ["replayed", "replayed"], ["discarded", "discarded"], ["all", "all"]]} />
-        <Times {...filter} />{text("payload", "Payload matches", "$.order == 9")}
+        <Times {...filter} />{text("job", "Job type")}{text("error", "Error contains")}{text("payload", "Payload matches", "$.order == 9")}
     </FilterLine>
 }
 
-function Tabs() {
+function Tabs({ filter, isEmpty }: { filter: Filter; isEmpty: boolean }) {
     const { params } = view.value
-    const messages = params.show === "messages" || !!params.payload
-    return <nav class="tabs" aria-label="Grouping">
-        <Link to={{ page: "dead-letters", params: { ...params, show: undefined, payload: undefined } }} aria-current={messages ? undefined : "page"}>Failures</Link>
-        <Link to={{ page: "dead-letters", params: { ...params, show: "messages", row: undefined } }} aria-current={messages ? "page" : undefined}>Messages</Link>
-    </nav>
+    const messages = params.show === "messages" || isSearch(filter)
+    const failures = { ...params, show: undefined, job: undefined, error: undefined, payload: undefined }
+    return <div class="list-bar">
+        <nav class="tabs" aria-label="Grouping">
+            <Link to={{ page: "dead-letters", params: failures }} aria-current={messages ? undefined : "page"}>Failures</Link>
+            <Link to={{ page: "dead-letters", params: { ...params, show: "messages", row: undefined } }} aria-current={messages ? "page" : undefined}>Messages</Link>
+        </nav>
+        {!isEmpty && <ExportButton key={JSON.stringify(filter)} filter={filter} />}
+    </div>
+}
+
+/** Offers the JSON path for a comparison that lacks the `$.` or the second `=`. */
+function MeantPath({ typed }: { typed: string }) {
+    const [, field, operator, value] = /^(?:\$?\.)?([a-z_][\w.]*)\s*(==|=|!=|<=|>=|<|>)\s*([^&|]+)$/i.exec(typed) ?? []
+    if (!value) return null
+    const literal = /^(-?\d+(\.\d+)?|true|false|null|".*")$/.test(value) ? value : JSON.stringify(value.replace(/^'(.*)'$/, "$1"))
+    const payload = `$.${field} ${operator === "=" ? "==" : operator} ${literal}`
+    return payload === typed ? null
+        : <p class="empty">Did you mean <Link class="mono" to={{ page: "dead-letters", params: { ...view.value.params, payload } }}>{visible(payload)}</Link>?</p>
 }
 
 function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; filter: Filter; reload: () => void }) {
@@ -145,7 +168,7 @@ function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; fi
     const record = newest.data?.record
     return <section class="details">
         <p class="back"><Link data-key="Escape" to={{ page: "dead-letters", params: { ...view.value.params, row: undefined } }}>All failures</Link></p>
-        <h2>{errorText(failure)}</h2>
+        <h2>{errorLine(failure)}</h2>
         <p class="quiet">{failure.runbook && <>Runbook <Runbook text={failure.runbook} /> · </>}{failure.owner ? `owner ${visible(failure.owner)}` : "no owner"}</p>
         <p class="actions">
             {failure.pending > 0 && <button type="button" class="primary" data-key="r" disabled={!!readOnlyReason()}
@@ -192,7 +215,7 @@ function Note({ failure, reload }: { failure: FailureGroup; reload: () => void }
 function Planning({ filter, chosen, messages, ids }: { filter: Filter; chosen?: FailureGroup; messages?: number; ids?: string[] }) {
     const selection = ids ? { ids } : selectionOf(chosen ? { ...filter, queue: chosen.queue, group: chosen.group, fingerprint: chosen.fingerprint } : filter)
     const selected = ids?.length ?? messages
-    const title = chosen ? `Replay ${count(chosen.pending, "message")} of ${visibleName(chosen.queue)}, ${groupName(chosen.group)}: ${errorText(chosen)}`
+    const title = chosen ? `Replay ${count(chosen.pending, "message")} of ${visibleName(chosen.queue)}, ${groupName(chosen.group)}: ${errorLine(chosen)}`
         : `Replay ${selected === undefined ? "the messages that match" : count(selected, "message")}`
     return <section class="details">
         <PlanForm selection={selection} title={title} back={() => change({ plan: undefined, ids: undefined })} />
@@ -203,12 +226,14 @@ function Messages({ filter }: { filter: Filter }) {
     const { params } = view.value
     const key = JSON.stringify(filter)
     const [selected, setSelected] = useState<{ key: string; ids: string[] | "all" }>({ key, ids: [] })
-    const loaded = useList(key, (after?: string) => getDeadLetters(filter, after), filter.payload ? 0 : 30, sample.value?.totals.deadLetters)
-    // Only a dry run counts the dead letters that match a JSON path.
-    const counted = useLoaded(filter.payload && isOpen(filter) && !readOnlyReason() ? `count of ${key}` : null,
+    const loaded = useList(key, (after?: string) => getDeadLetters(filter, after), isSearch(filter) ? 0 : 30, sample.value?.totals.deadLetters)
+    // Only a dry run counts the dead letters that a search matches.
+    const counted = useLoaded(isSearch(filter) && loaded.fresh && isOpen(filter) && !readOnlyReason() ? `count of ${key}` : null,
         () => tryPlan({ ...selectionOf(filter), reason: "count", remediation: "count" }))
     const records = loaded.data?.records ?? []
     const stable = useStableOrder(records, record => record.id)
+    const isEmpty = records.length === 0 && !loaded.next && !loaded.previous
+    const unknown = useUnknownQueue(filter.queue, loaded.fresh && isEmpty)
     const total = loaded.data?.total ?? (counted.fresh ? counted.data?.planned : loaded.next || loaded.previous ? undefined : records.length)
     const ids = selected.key === key ? selected.ids : []
     const toggle = (id: string) => setSelected({
@@ -216,13 +241,14 @@ function Messages({ filter }: { filter: Filter }) {
     })
     return <div class={`split ${params.plan ? "chosen" : ""}`}>
         <section>
-            <Show loaded={loaded} page="Dead letters">{() => <h1>{total === undefined ? "Dead letters that match" : headline(filter, total, "")}</h1>}</Show>
+            <Show loaded={loaded} page="Dead letters">{() => <h1>{unknown?.headline ?? (total === undefined ? "Dead letters that match" : headline(filter, total, ""))}</h1>}</Show>
             <DeadLetterFilter filter={filter} />
-            <Tabs />
+            <Tabs filter={filter} isEmpty={isEmpty} />
+            {loaded.error?.status === 400 && filter.payload && <MeantPath typed={filter.payload} />}
             {loaded.data && <>
                 {isOpen(filter) && records.length > 0 && <SelectionBar {...{ ids, total, filter }}
                     all={() => setSelected({ key, ids: ids === "all" ? [] : "all" })} done={() => { setSelected({ key, ids: [] }); loaded.reload() }} />}
-                {records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
+                {unknown ? <SimilarQueues names={unknown.similar} /> : records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
                     <thead><tr>
                         {isOpen(filter) && <th><span class="unseen">Select</span></th>}
                         <th scope="col">Message</th><th scope="col">Where</th><th scope="col">Error</th><th scope="col" class="n">Failed</th>
@@ -232,7 +258,7 @@ function Messages({ filter }: { filter: Filter }) {
                             checked={ids === "all" || ids.includes(record.id)} onChange={() => toggle(record.id)} /></td>}
                         <td class="first title mono"><Link data-row to={{ page: "dead-letter", params: { id: record.id } }}>{visibleName(record.transactionId)}</Link></td>
                         <td class="wide">{visibleName(record.queue)}<small>{groupName(record.consumerGroup)}</small></td>
-                        <td class="second">{errorText({ job: record.job, error: record.error || record.reason })}</td>
+                        <td class="second">{errorLine({ job: record.job, error: record.error || record.reason })}</td>
                         <td class="n first-right"><At at={record.failedAt} /></td>
                     </tr>)}</tbody>
                 </table>}

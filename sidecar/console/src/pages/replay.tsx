@@ -2,7 +2,8 @@ import type { ComponentChildren } from "preact"
 import { useEffect, useState } from "preact/hooks"
 import { type Params, open, view } from "../address.ts"
 import { type PlanRecord, type PlanStatus, type Selection, getPlan, getPlanRecords, stepPlan, tryPlan } from "../api.ts"
-import { stepCommands } from "../commands.ts"
+import { type Commands, stepCommands } from "../commands.ts"
+import { sendPlannedRepair } from "../dead-letter-api.ts"
 import { count, duration, failedSpan, groupName, number, visible, visibleName } from "../format.ts"
 import { type Loaded, useList, useLoaded } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
@@ -10,8 +11,10 @@ import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
+import { OtherGroups } from "../parts/other-groups.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { Examples, effectOf, orderOf } from "../parts/plan-form.tsx"
+import { RepairChanges, usePlannedRepair } from "../parts/planned-repair.tsx"
 import { waitsForApproval } from "./replays.tsx"
 
 type Step = Parameters<typeof stepPlan>[1]
@@ -56,10 +59,10 @@ const target = (plan: PlanStatus) =>
 
 function useSteps(loaded: Loaded<PlanStatus>, plan: PlanStatus) {
     const [error, setError] = useState("")
-    const run = async (step: Step, body?: object) => {
+    const run = async (step: Step | "send-repair", body?: object) => {
         setError("")
         try {
-            loaded.set(await stepPlan(plan.planId, step, body))
+            loaded.set(await (step === "send-repair" ? sendPlannedRepair(plan.planId).then(() => getPlan(plan.planId)) : stepPlan(plan.planId, step, body)))
         } catch (failure) {
             // Another person may have changed the plan first. Then show the plan's new state instead of an error.
             const current = await getPlan(plan.planId).catch(() => plan)
@@ -80,26 +83,30 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
     const check = useLoaded(selection && !readOnlyReason() ? `check of ${plan.planId}` : null,
         () => tryPlan({ ...selection!, reason: "review", remediation: "review" }))
     const first = plan.canary.size
+    const repair = usePlannedRepair(plan)
     return <>
-        <p>{visible(plan.plannedBy)} asks you to approve this replay until <At at={plan.expiresAt} />.</p>
+        <p>{visible(plan.plannedBy)} asks you to approve this {plan.repairHash ? "repair" : "replay"} until <At at={plan.expiresAt} />.</p>
         <div class="split">
             <section>
                 <Facts of={[
                     ["Messages", <><b>{number(plan.planned)}</b>{origin(plan, records)}</>],
                     ["Time span", failedSpan(plan.selection)],
                     ["Destination", target(plan)],
-                    ["Speed", `${number(plan.rate)} a second, about ${duration(Math.max(1, plan.planned / plan.rate))}${first && first < plan.planned ? `; ${number(first)} go first` : ""}`],
+                    ["Speed", !plan.repairHash && `${number(plan.rate)} a second, about ${duration(Math.max(1, plan.planned / plan.rate))}${first && first < plan.planned ? `; ${number(first)} go first` : ""}`],
                     ["Fixed by", visible(plan.remediation)],
                     ["Order", check.data && orderOf(check.data)],
                     ["Effect", check.data && effectOf(check.data)],
-                    ["Corrected payload", plan.repairHash && <code>SHA-256 {plan.repairHash}</code>],
                 ]} />
+                <OtherGroups of={plan.otherGroups} />
+                {plan.repairHash && <RepairChanges plan={plan} loaded={repair} />}
                 <label>Note for the audit log
                     <textarea rows={2} value={note} onInput={event => setNote(event.currentTarget.value)} />
                 </label>
                 {error && <Problem text={error} />}
                 <p class="actions">
-                    <button type="button" class="primary" disabled={!!readOnlyReason()} onClick={() => run("approve", { note: note || undefined })}>Approve replay of {count(plan.planned, "message")}</button>
+                    <button type="button" class="primary" disabled={!!readOnlyReason() || (!!plan.repairHash && !repair.fresh)} onClick={() => run("approve", { note: note || undefined })}>
+                        {plan.repairHash ? "Approve this repair" : `Approve replay of ${count(plan.planned, "message")}`}
+                    </button>
                     <button type="button" disabled={!!readOnlyReason()} onClick={() => setRejecting(true)}>Reject…</button>
                     <CopyAs commands={[["Link", location.href], ...stepCommands(plan.planId, "approve")]} />
                     {readOnlyReason() && <small>{readOnlyReason()}</small>}
@@ -165,14 +172,18 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
     const [force, setForce] = useState(false)
     const { canary, state, remaining } = plan
     const refusal = readOnlyReason()
-    const button = (step: Step, text: string, disabled = false, body?: object) =>
+    const repair = usePlannedRepair(plan)
+    const button = (step: Step | "send-repair", text: string, disabled = false, body?: object) =>
         <button type="button" class="primary" disabled={disabled || !!refusal} onClick={() => run(step, body)}>{text}</button>
     const unproven = canary.failedAgain + canary.stillPending > 0
     const again = records.filter(record => record.now === "failed_again")
     const step: Step = state === "canary_done" ? "widen" : state === "paused" ? "resume" : state === "running" ? "pause" : waitsForApproval(plan) ? "approve" : "run"
     const ended = state === "done" || state === "cancelled" || state === "expired"
+    const maySendRepair = !!plan.repairHash && !ended && !waitsForApproval(plan)
     return <section>
+        {plan.repairHash && !ended && <RepairChanges plan={plan} loaded={repair} />}
         {!waitsForApproval(plan) && (state === "planned" || state === "approved") && <p>No message has been replayed yet. {plan.approvedBy && "The planner or another person can start the replay."}</p>}
+        {!ended && <OtherGroups of={plan.otherGroups} />}
         {state === "done" && plan.moved > 0 && <p>The messages are in their queues again. A message that fails again becomes a new <Link to={{ page: "dead-letters", params: {} }}>dead letter</Link>.</p>}
         {state === "running" && <p>About {duration(Math.max(1, (plan.phase === "canary" ? canary.remaining : remaining) / plan.rate))} left.</p>}
         {state === "canary_done" && canary.failedAgain > 0 && <p class="dead">
@@ -193,19 +204,22 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
         {error && <Problem text={error} />}
         <p class="actions">
             {step === "run" && !ended && !plan.repairHash && button("run", canary.size && canary.size < plan.planned ? `Replay the first ${number(canary.size)}` : `Replay ${count(plan.planned, "message")}`)}
-            {plan.repairHash && !ended && !waitsForApproval(plan) && records[0] &&
-                <Link class="button" to={{ page: "dead-letter", params: { id: records[0].dlqId, repair: "1" } }}>Send the approved payload</Link>}
+            {maySendRepair && (repair.data?.repaired === null && records[0]
+                ? <Link class="button" to={{ page: "dead-letter", params: { id: records[0].dlqId, repair: "1" } }}>Enter the approved payload</Link>
+                : button("send-repair", plan.approvedBy ? "Send the approved repair" : "Send the repair"))}
             {state === "canary_done" && button("widen", `Replay the other ${number(remaining)}`, unproven && !force, force ? { force } : {})}
             {state === "paused" && button("resume", `Continue with ${count(remaining, "message")}`)}
             {state === "running" && <button type="button" disabled={!!refusal} onClick={() => run("pause")}>Pause</button>}
             {!ended && <button type="button" disabled={!!refusal} onClick={() => setEnding(true)}>Cancel…</button>}
             {ended && remaining > 0 && <button type="button" disabled={!!refusal} onClick={() => planAgain(plan)}>Plan again for {count(remaining, "message")}</button>}
-            {!ended && <CopyAs commands={[["Link", location.href], ...stepCommands(plan.planId, step)]} />}
+            {!ended && <CopyAs commands={[["Link", location.href], ...(maySendRepair ? sendCommands(plan.planId) : stepCommands(plan.planId, step))]} />}
             {refusal && <small>{refusal}</small>}
         </p>
         {ending && <EndDialog title="Cancel this replay" button="Cancel this replay" plan={plan} loaded={loaded} close={() => setEnding(false)} />}
     </section>
 }
+
+const sendCommands = (id: string): Commands => [["queen dlq", `queen dlq send-repair ${id}`], ["SQL", `SELECT queen.dlq_send_repair('${id}');`]]
 
 /** Opens the planning form for the messages that a plan has not replayed. */
 async function planAgain(plan: PlanStatus) {

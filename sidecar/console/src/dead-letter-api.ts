@@ -1,0 +1,28 @@
+// The routes for planned repairs and exports. Their types come from the OpenAPI document.
+import type { Api } from "./api-types.ts"
+import { type Filter, RequestError, send } from "./api.ts"
+
+export type DeadLetterFilter = Filter & { job?: string; error?: string }
+export type PlannedRepair = Api["responses"]["getReplayPlanRepair"]
+
+const planPath = (id: string) => `api/v1/dlq/plans/${encodeURIComponent(id)}`
+
+/** Without `redacted`, the audit log records who has read hidden values. */
+export const getPlannedRepair = async (id: string, { redacted }: { redacted: boolean }): Promise<PlannedRepair> =>
+    (await send(`${planPath(id)}/repair?redacted=${redacted}`)).json()
+
+export const sendPlannedRepair = (id: string) => send(`${planPath(id)}/send-repair`, { method: "POST" })
+
+/** More than the length of the line that ends a complete export. */
+const END_LINE_BYTES = 64
+
+/** Returns the dead letters of a filter as JSON Lines, redacted like all lists of the console. Fails unless it has them all. */
+export async function exportDeadLetters({ group, ...filter }: DeadLetterFilter): Promise<{ file: Blob; records: number }> {
+    const query = new URLSearchParams({ ...filter, ...(group && { consumerGroup: group }), redacted: "true", endLine: "true" })
+    const response = await send(`api/v1/dlq/export?${query}`)
+    // A browser keeps a large blob on disk.
+    const whole = await response.blob().catch(() => new Blob())
+    const end = /(?:^|\n)(\{"complete":true,"records":(\d+)\}\n)$/.exec(await whole.slice(-END_LINE_BYTES).text())
+    if (!end) throw new RequestError(0, "The export has broken off, so no file was saved.")
+    return { file: whole.slice(0, -end[1]!.length, "application/jsonl"), records: Number(end[2]) }
+}

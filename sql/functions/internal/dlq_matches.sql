@@ -1,0 +1,25 @@
+-- Part of lists and exports: returns whether a listed dead letter passes the filters that have no index.
+--
+-- Arguments:
+--   listed  The dead letter as the caller sees it, so that a filter cannot find out hidden values.
+--   job     The job type, or NULL for any.
+--   error   A part of the error text, in any case, or NULL for any.
+--   path    A path whose first result in the payload is neither missing nor false nor null, or NULL for any payload.
+-- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list() d;
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
+    RETURNS boolean
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT coalesce(($2 IS NULL OR $1.job = $2) AND ($3 IS NULL OR strpos(lower($1.error), lower($3)) > 0) AND CASE
+               WHEN $4 IS NULL THEN true
+               -- On a deeper payload, the path could exhaust the stack.
+               WHEN octet_length($1.payload_text) > 8000
+                AND jsonb_path_exists($1.payload, 'strict $.**{4000} ? (@.type() == "array" || @.type() == "object")') THEN false
+               ELSE jsonb_path_query_first($1.payload, $4, silent => true) NOT IN ('false', 'null') END, false)
+$$;
+
+REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) TO queen_viewer, queen_sidecar;

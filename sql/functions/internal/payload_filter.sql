@@ -1,0 +1,25 @@
+-- Part of other functions: reads the JSON path by which a filter selects payloads.
+--
+-- Arguments:
+--   path  The path as the user has written it.
+-- Errors: 42601 (the text is no JSON path).
+-- Example: SELECT queen.payload_filter('$.order == 1040');
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.payload_filter(path text)
+    RETURNS jsonpath
+    LANGUAGE plpgsql STABLE STRICT
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    RETURN path::jsonpath;
+EXCEPTION WHEN syntax_error THEN
+    -- The sidecar passes on no hints, so the advice is in the message.
+    RAISE EXCEPTION 'the payload filter must be a JSON path, in which a field begins with $. and a text has double quotes, '
+                    'such as $.order == 1040 or $.total > 100 && $.state == "paid"'
+          USING ERRCODE = SQLSTATE, DETAIL = SQLERRM;
+END
+$$;
+
+REVOKE ALL ON FUNCTION queen.payload_filter(text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.payload_filter(text) TO queen_viewer, queen_sidecar;

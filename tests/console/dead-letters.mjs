@@ -1,0 +1,122 @@
+// Scenarios for repairs, exports and the filters of dead letters. run.mjs runs them, and passes its tools.
+import { readFileSync } from "node:fs"
+
+const { PLANNER_TOKEN, APPROVER_TOKEN, READER_TOKEN } = process.env
+const TRACE = 'KeyError: total\n  File "/srv/shop/billing/invoices/render.py", line 41, in render_invoice\n    amount = order["total"]'
+
+export function deadLetterScenarios({ address, assert, call, consume, person }) {
+    /** Creates a queue in which each JSON text has failed in the group inventory, and returns its name. */
+    async function failedPayloads(payloads, options = {}, failure = () => ({ error: "cents is text" })) {
+        const queue = `payouts-${Math.random().toString(36).slice(2, 8)}`
+        await call("configure", { queue, options })
+        for (const [n, payload] of payloads.entries()) {
+            await call("push", `{"items":[{"queue":"${queue}","payload":${payload}}]}`)
+            await consume(queue, { status: "dlq", ...failure(n) })
+        }
+        return queue
+    }
+    const firstId = async queue => (await call(`dlq/list?queue=${queue}`)).records[0].id
+    const texts = async (one, element) => (await one.page.locator(`.difference ${element}`).allTextContents()).map(line => line.replace(/\s+/g, " ").trim()).join("|")
+
+    return {
+        async "an approver sees what a repair changes, and one click sends it"(browser) {
+            const queue = await failedPayloads(['{"payout":12345678901234567890123,"cents":"12","to":{"name":"Ada","iban":"DE02"}}'], { requireApproval: true })
+            const ledger = `pop/queue/${queue}?consumerGroup=ledger&subscriptionMode=all&autoAck=true`
+            await call(ledger)
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letter?id=${await firstId(queue)}&repair=1`))
+            await ada.page.getByRole("textbox", { name: "Payload" }).fill('{"payout": 12345678901234567890124, "cents": 1200000, "to": {"name": "Ada", "iban": "DE02"}}')
+            await ada.page.getByLabel("Reason, for the audit log").fill("cents was text")
+            await ada.click(ada.button("Send corrected message"))
+            await ada.click(ada.button("Plan this repair"))
+            await ada.see("Another person has to approve this.")
+            // The browser logs the refusal of the repair without approval.
+            ada.problems.splice(0, Infinity, ...ada.problems.filter(problem => !problem.includes("403")))
+
+            const bob = await person(browser, APPROVER_TOKEN)
+            await bob.page.goto(ada.page.url())
+            await bob.see('"cents": 1200000')
+            const [removed, added] = [await texts(bob, "del"), await texts(bob, "ins")]
+            assert(removed === '- "payout": 12345678901234567890123,|- "cents": "12",', removed)
+            assert(added === '+ "payout": 12345678901234567890124,|+ "cents": 1200000,', added)
+            await bob.see(`Also delivered to ledger (${queue})`)
+            await bob.check("repair-approval")
+            await bob.click(bob.button("Approve this repair"))
+            await bob.see("Send the approved repair")
+            await bob.leave()
+
+            await ada.click(ada.button("Send the approved repair"))
+            await ada.see("1 message: 1 moved")
+            const { messages } = await call(ledger)
+            assert(messages.length === 1 && messages[0].data.cents === 1200000, JSON.stringify(messages))
+            await ada.leave()
+        },
+
+        async "the hidden values of a repair are shown only on request, and not to readers"(browser) {
+            const queue = await failedPayloads(['{"cents":1,"iban":"DE02"}'], { requireApproval: true, deadLetterPayload: "redact", redactionAllow: ["$.cents"] })
+            const { planId } = await call("dlq/plans", { ids: [await firstId(queue)], reason: "wrong account", remediation: "r", repair: { cents: 1, iban: "FR76" } })
+            const [eve, bob] = [await person(browser, READER_TOKEN), await person(browser, APPROVER_TOKEN)]
+            for (const one of [eve, bob]) {
+                await one.page.goto(address(`replay?id=${planId}`))
+                await one.see("Hidden values may change, too.")
+                assert(!(await one.page.content()).includes("FR76"), "the page has a hidden value")
+            }
+            assert(await eve.button("Show hidden values").count() === 0, "a reader is offered hidden values")
+            await eve.leave()
+            await bob.click(bob.button("Show hidden values"))
+            await bob.see('"iban": "FR76"')
+            const { events } = await call(`dlq/events?queue=${queue}&action=payload_revealed`)
+            assert(events.map(event => event.actor).join() === "ada", JSON.stringify(events))
+            await bob.leave()
+        },
+
+        async "dead letters are found by job type and error, and exported as listed"(browser) {
+            const failures = [{ job: "send_invoice", error: TRACE }, { job: "send_invoice", error: "SMTP Timeout" }, { job: "resize", error: "timeout" }]
+            const queue = await failedPayloads(['{"order":1040}', '{"order":12345678901234567890123}', '{"order":3}'], {}, n => failures[n])
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letters?queue=${queue}&show=messages`))
+            await ada.see("resize: timeout")
+            const ids = await ada.page.locator(".records .title").allInnerTexts()
+            assert(new Set(ids).size === 3, ids.join())
+            await ada.check("dead-letters-list")
+            await ada.click(ada.button("Change"))
+            await ada.page.getByLabel("Job type").fill("send_invoice")
+            await ada.page.getByLabel("Error contains").fill("timeout")
+            await ada.click(ada.button("Apply"))
+            await ada.see("1 message waits for a decision")
+            const [download] = await Promise.all([ada.page.waitForEvent("download"), ada.click(ada.button("Export as JSON Lines"))])
+            const file = readFileSync(await download.path(), "utf8")
+            assert(/^\{.*"data":\{"order":12345678901234567890123\}.*\}\n$/.test(file), file)
+            await ada.see("Saved 1 dead letter.")
+            // A proxy can end a response early without an error.
+            await ada.page.route("**/dlq/export?*", route => route.fulfill({ body: file }))
+            await ada.click(ada.button("Export as JSON Lines"))
+            await ada.see("The export has broken off, so no file was saved.")
+
+            await ada.page.goto(address(`dead-letters?queue=${queue}&payload=${encodeURIComponent("order == 1040")}`))
+            await ada.see("must be a JSON path")
+            await ada.click(ada.page.getByRole("link", { name: "$.order == 1040" }))
+            await ada.see("1 message waits for a decision")
+            ada.problems.splice(0, Infinity, ...ada.problems.filter(problem => !problem.includes("400")))
+            await ada.click(ada.page.locator(".records .title a"))
+            const trace = await ada.page.getByRole("region", { name: "Error" }).innerText()
+            assert(trace.trimEnd() === TRACE, trace)
+            await ada.check("stack-trace")
+            await ada.leave()
+        },
+
+        async "a filter for a queue that does not exist offers the near one"(browser) {
+            const queue = await failedPayloads(["1"])
+            const ada = await person(browser, PLANNER_TOKEN)
+            for (const typed of [`P${queue.slice(1)}`, `${queue}%20&show=messages`]) {
+                await ada.page.goto(address(`dead-letters?queue=${typed}`))
+                await ada.see("There is no queue")
+                await ada.click(ada.page.getByRole("link", { name: queue, exact: true }))
+                await ada.see("waits for a decision")
+            }
+            await ada.page.goto(address(`dead-letters?queue=${queue}&class=poison`))
+            await ada.see("No dead letter matches this filter.")
+            await ada.leave()
+        },
+    }
+}

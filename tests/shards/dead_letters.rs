@@ -1,0 +1,34 @@
+//! Exports and planned repairs through a router.
+
+use crate::{DATABASE, Setup, queue_of};
+use queen_tests::sidecar::{Sidecar, Value, json};
+use std::collections::BTreeSet;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_has_each_dead_letter_of_each_shard_once_or_fails() {
+    let setup = Setup::start(2);
+    let router = setup.session().await;
+    let http = Sidecar::start(setup.router, DATABASE);
+    let queues = [queue_of(&router, 0, "q").await, queue_of(&router, 1, "q").await];
+    // Pages of the first shard end after two dead letters, while the second one has room for all.
+    for _ in 0..3 {
+        for (queue, bytes) in queues.iter().zip([1 << 20, 1]) {
+            http.push(queue, &[json!("x".repeat(bytes))]).await;
+            http.ack(&http.pop(queue, "consumerGroup=g&subscriptionMode=all").await[0], "dlq").await;
+        }
+    }
+    let export = http.get("/api/v1/dlq/export").await.text;
+    let records: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let ids: BTreeSet<_> = records.iter().map(|record| record["id"].as_str()).collect();
+    assert_eq!((records.len(), ids.len()), (6, 6));
+
+    let id = router.one(&format!("SELECT id FROM queen.dlq('{}', max_rows => 1)", queues[1])).await;
+    let plan = router.one(&format!("SELECT queen.dlq_plan('r', 'c', '{{{id}}}', repair => '7') ->> 'planId'")).await;
+    assert_eq!(router.one(&format!("SELECT repaired FROM queen.dlq_plan_repair('{plan}')")).await, "7");
+    assert_eq!(router.one(&format!("SELECT queen.dlq_send_repair('{plan}') ->> 'result'")).await, "repaired");
+
+    tokio::task::block_in_place(|| setup.shards[1].stop_fast());
+    assert_eq!(http.get("/api/v1/dlq/export").await.status, 500);
+    assert!(router.try_rows("SELECT count(*) FROM queen.dlq_export()").await.is_err());
+    assert_eq!(router.one(&format!("SELECT count(*) FROM queen.dlq_export('{}')", queues[0])).await, "3");
+}
