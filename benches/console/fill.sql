@@ -50,18 +50,18 @@ SELECT queen.nack(m.lease_id, m.transaction_id, 'the image is unreadable', 'dlq'
 SELECT queen.declare_jobs('reminders');
 CREATE FUNCTION pg_temp.job(n int) RETURNS jsonb LANGUAGE sql
     RETURN jsonb_build_object('job_type', 'send_reminder', 'payload', jsonb_build_object('customer', n));
--- The times and leases are a year away, so that later runs find the same jobs.
+-- Later runs find the same jobs for 7 days, which is the longest lease.
 SELECT format($$
-    SELECT count(*) FROM generate_series(%s, %s) n, queen.push('reminders', pg_temp.job(n), delay => interval '1 year' + n * interval '1 second')$$,
+    SELECT count(*) FROM generate_series(%s, %s) n, queen.push('reminders', pg_temp.job(n), delay => interval '75 days' + n * interval '1 second')$$,
     first, first + 4999)
   FROM generate_series(0, 999999, 5000) first \gexec
 SELECT count(*) FROM queen.push_many('reminders', ARRAY(SELECT pg_temp.job(n) FROM generate_series(1, 11000) n));
-SELECT $$SELECT count(queen.nack(m.lease_id, m.transaction_id, 'TimeoutError: the mail server did not answer', delay => '1 year', job => 'send_reminder',
+SELECT $$SELECT count(queen.nack(m.lease_id, m.transaction_id, 'TimeoutError: the mail server did not answer', delay => '75 days', job => 'send_reminder',
                                  traceback => repeat(E'  File "/srv/shop/jobs.py", line 41, in send_reminder\n    mail.send(customer)\n', 20)))
            FROM queen.pop('reminders', batch => 100) m$$
   FROM generate_series(1, 100) \gexec
 SELECT format($$SELECT queen.report_worker('shop-%s 4711', '__QUEUE_MODE__', '{reminders}', jsonb_build_object('leases', array_agg(DISTINCT lease_id)))
-                  FROM queen.pop('reminders', batch => 10, lease_seconds => 365 * 86400)$$, n)
+                  FROM queen.pop('reminders', batch => 10, lease_seconds => 7 * 86400)$$, n)
   FROM generate_series(1, 100) n \gexec
 SELECT queen.schedule('reminders', 'yearly-' || n, '30 2 1 1 * Europe/Berlin', pg_temp.job(n)) FROM generate_series(1, 200) n;
 

@@ -279,7 +279,7 @@ fn alerts_and_replays_work_in_a_browser() {
         .env("READER_TOKEN", crate::dead_letters::EVE)
         .env("PSQL", cluster.psql_command(&database).get_program())
         .env("PGHOST", cluster.socket_dir())
-        .envs([("PGPORT", cluster.port()), ("PGUSER", SUPERUSER), ("PGDATABASE", &database)])
+        .envs([("PGPORT", cluster.port()), ("PGUSER", SUPERUSER), ("PGDATABASE", database.as_str())])
         .env("SCREENSHOTS", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/console"))
         .output()
         .expect("this test needs the program node: scripts/prerequisites.sh node");
