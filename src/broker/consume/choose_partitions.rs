@@ -1,9 +1,12 @@
 //! Chooses the partitions of a queue from which a pop claims messages. For a pop from several queues,
 //! [`crate::broker::consume::matching_queues`] finds the queues.
 
+mod priorities;
+
+pub(super) use priorities::Priority;
+
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
 use crate::broker::consume::delivery_hints::{self, DAMAGED_RETRY_INTERVAL, IfLeased};
-use crate::broker::consume::priorities::Priority;
 use crate::broker::groups::{activity, subscribe};
 use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
@@ -36,7 +39,7 @@ fn skip_damaged(queue: &Queue, partition: &Partition, e: Error) -> Result<()> {
 
 /// Partitions that [`Search::follow_hints`] must not read, and their hints that it has come across.
 #[derive(Default)]
-pub(super) struct PassedOver {
+struct PassedOver {
     pub pids: [Option<i64>; 2],
     pub hints: Vec<Hint>,
 }
@@ -49,7 +52,7 @@ impl PassedOver {
 
 pub struct Search<'a> {
     pub(super) tables: &'a Tables,
-    pub(super) request: ClaimRequest,
+    request: ClaimRequest,
     pub(super) group: &'a str,
     /// The start position of the consumer group, if this pop creates the group.
     start: Start,
@@ -168,7 +171,7 @@ impl Search<'_> {
 
     /// Claims messages of one partition, and adds them to the result. Returns whether there were any, and when to come
     /// back.
-    pub(super) fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
+    fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
         let Claim { batches, revisit } = claim(consumer, &mut self.request, found_by)?;
         let has_found = !batches.is_empty();
         // A hint and a sweep can both lead to a partition, which still counts once.
@@ -255,7 +258,7 @@ impl Search<'_> {
         self.within_limit(queue, group, |pop| pop.by_priority(queue, group, priorities))
     }
 
-    pub(super) fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
+    fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
         let mut handled: HashMap<i64, bool> = HashMap::new();
@@ -294,7 +297,7 @@ impl Search<'_> {
     /// Claims messages of the partition that a hint names, and updates the hint. Returns whether the partition's other
     /// due hints are needless now, or `None` if the pop may try it again. `skipped` counts the partitions that the pop
     /// has passed because they were in use.
-    pub(super) fn follow_hint(
+    fn follow_hint(
         &mut self,
         queue: &Queue,
         group: &Subscription,

@@ -2,8 +2,7 @@
 //!
 //! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
-use crate::broker::consume::choose_partitions::Search;
-use crate::broker::consume::priorities::Priority;
+use crate::broker::consume::choose_partitions::{Priority, Search};
 use crate::broker::groups::activity;
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;

@@ -8,7 +8,6 @@ pub mod matching_queues;
 pub mod next;
 pub mod next_delivery;
 pub mod pop_notices;
-mod priorities;
 pub mod read;
 pub mod segment_cache;
 pub mod wait;

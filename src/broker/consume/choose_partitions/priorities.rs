@@ -3,7 +3,7 @@
 //! It finds both by name, because their delivery hints may stand anywhere in line, or be part of a sweep. The hints are
 //! still written, for `wait`. So a pop also removes those that it has made needless, or they would pile up.
 
-use crate::broker::consume::choose_partitions::{PassedOver, Search};
+use super::{PassedOver, Search};
 use crate::broker::consume::claim::{FoundBy, Revisit};
 use crate::broker::consume::{delivery_hints, next_delivery};
 use crate::broker::position::Consumer;
