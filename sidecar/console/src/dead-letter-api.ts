@@ -22,7 +22,7 @@ export async function exportDeadLetters({ group, ...filter }: DeadLetterFilter):
     const response = await send(`api/v1/dlq/export?${query}`)
     // A browser keeps a large blob on disk.
     const whole = await response.blob().catch(() => new Blob())
-    const end = /(?:^|\n)(\{"complete":true,"records":(\d+)\}\n)$/.exec(await whole.slice(-END_LINE_BYTES).text())
+    const end = /(?<=^|\n)\{"complete":true,"records":(\d+)\}\n$/.exec(await whole.slice(-END_LINE_BYTES).text())
     if (!end) throw new RequestError(0, "The export has broken off, so no file was saved.")
-    return { file: whole.slice(0, -end[1]!.length, "application/jsonl"), records: Number(end[2]) }
+    return { file: whole.slice(0, -end[0].length, "application/jsonl"), records: Number(end[1]) }
 }

@@ -38,6 +38,7 @@ export function RepairChanges({ plan, loaded }: { plan: PlanStatus; loaded: Load
 
 /** Shows a unified diff. The header of a hunk becomes a mark for the lines that are left out. */
 function Difference({ text }: { text: string }) {
+    // biome-ignore lint/a11y/useSemanticElements lint/a11y/noNoninteractiveTabindex: the keyboard must reach a text that scrolls
     return <pre class="payload difference" tabIndex={0} role="region" aria-label="Difference">
         {text.split("\n").slice(0, -1).map((line, index) => {
             if (line.startsWith("@@")) return /^@@ -1\b/.test(line) ? null : <span key={index} class="quiet">{"  …\n"}</span>

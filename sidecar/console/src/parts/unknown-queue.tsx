@@ -10,15 +10,15 @@ const plain = (name: string) => trimmed(name).normalize().toLowerCase()
 /** Returns null if a queue exists, and else the queues that may be meant. */
 async function similarQueues(name: string): Promise<string[] | null> {
     const beginning = async (prefix: string) => (prefix ? (await findNames(prefix)).queues : [])
-    const [exact, near, far] = await Promise.all([name, plain(name), [...plain(name)].slice(0, 3).join("")].map(beginning))
-    if ([...exact!, ...near!].includes(name)) return null
-    const same = [...near!, ...far!].filter(queue => plain(queue) === plain(name))
-    return [...new Set(same.length ? same : near!.length ? near : far)]
+    const [exact, near, far] = await Promise.all([beginning(name), beginning(plain(name)), beginning([...plain(name)].slice(0, 3).join(""))])
+    if ([...exact, ...near].includes(name)) return null
+    const same = [...near, ...far].filter(queue => plain(queue) === plain(name))
+    return [...new Set(same.length ? same : near.length ? near : far)]
 }
 
 /** Checks the queue of a filter that has found nothing. Returns null unless there is no such queue. */
 export function useUnknownQueue(name: string | undefined, isEmpty: boolean) {
-    const { data, fresh } = useLoaded(name && isEmpty ? `queues like ${name}` : null, () => similarQueues(name!))
+    const { data, fresh } = useLoaded(name && isEmpty ? `queues like ${name}` : null, () => similarQueues(name ?? ""))
     return name && isEmpty && fresh && data ? { headline: `There is no queue “${visibleName(name)}”`, similar: data } : null
 }
 
