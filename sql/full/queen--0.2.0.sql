@@ -421,6 +421,50 @@ COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text 
 COMMENT ON COLUMN queen.stored_message.is_redacted IS 'Whether values of the payload and headers are replaced by "[REDACTED]".';
 COMMENT ON COLUMN queen.stored_message.page_cursor IS 'Position of this message. Pass it to messages or search_messages as after to get the messages after this one.';
 
+CREATE TYPE queen.job_entry AS (
+    state            text,
+    queue            text,
+    consumer_group   text,
+    partition        text,
+    partition_id     uuid,
+    "offset"         bigint,
+    message_id       uuid,
+    transaction_id   text,
+    timer_key        text,
+    job_type         text,
+    attempt          int,
+    error            text,
+    traceback        text,
+    failed_at        timestamptz,
+    due_at           timestamptz,
+    running_since    timestamptz,
+    lease_expires_at timestamptz,
+    worker           text,
+    is_ordered       boolean,
+    page_cursor      text
+);
+COMMENT ON TYPE queen.job_entry IS 'A message that is scheduled, or that one consumer group runs or retries.';
+COMMENT ON COLUMN queen.job_entry.state IS 'scheduled, running or retrying.';
+COMMENT ON COLUMN queen.job_entry.queue IS 'Queue name.';
+COMMENT ON COLUMN queen.job_entry.consumer_group IS 'The group that runs or retries the job. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.job_entry.partition_id IS 'Id of the partition. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry."offset" IS 'Offset in the partition. NULL for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.message_id IS 'Id of the message.';
+COMMENT ON COLUMN queen.job_entry.transaction_id IS 'Transaction id of the message.';
+COMMENT ON COLUMN queen.job_entry.timer_key IS 'Key of a scheduled job, otherwise NULL.';
+COMMENT ON COLUMN queen.job_entry.job_type IS 'The job that the last failure has named, or else the payload''s job_type. NULL if that is missing, redacted or cannot be decrypted.';
+COMMENT ON COLUMN queen.job_entry.attempt IS 'How often the job has started. 0 for a scheduled job.';
+COMMENT ON COLUMN queen.job_entry.error IS 'Error of the last failed attempt, masked as in dead letters. For a scheduled job, why it could not be stored.';
+COMMENT ON COLUMN queen.job_entry.traceback IS 'Traceback of the last failed attempt, masked as in dead letters.';
+COMMENT ON COLUMN queen.job_entry.failed_at IS 'When the last attempt failed.';
+COMMENT ON COLUMN queen.job_entry.due_at IS 'When a scheduled or retrying job is due. It may be past.';
+COMMENT ON COLUMN queen.job_entry.running_since IS 'When a running job was delivered.';
+COMMENT ON COLUMN queen.job_entry.lease_expires_at IS 'When the lease of a running job ends.';
+COMMENT ON COLUMN queen.job_entry.worker IS 'The worker that has named the lease in its last report, or NULL.';
+COMMENT ON COLUMN queen.job_entry.is_ordered IS 'Whether the job is stored in an ordered partition, where it cannot be cancelled.';
+COMMENT ON COLUMN queen.job_entry.page_cursor IS 'Pass it to jobs as after to get the jobs after this one.';
+
 CREATE TYPE queen.trace_event AS (
     id             uuid,
     queue          text,
@@ -567,14 +611,17 @@ COMMENT ON COLUMN queen.frame.is_encrypted IS 'Whether the payload is stored enc
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< group_activity     when it was last active, for groupIdleSeconds
+--                    ├────< rate_window        its recent pops, for rateLimit
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
 --   first_wait                                 since when consumers wait for a group that does not exist yet
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
 --   processed_message                          messages that consumers have processed (process_once)
---   timer                                      messages that are stored later
+--   timer                                      messages that are stored later, and schedules
+--   worker_report                              what workers last said about themselves
 --   count_history                              message counts of the past, for charts
 --   trace ──< trace_name                       events that consumers recorded about messages; they outlive the queue
 --
@@ -661,6 +708,21 @@ CREATE INDEX group_activity_gid_at_idx ON queen.group_activity (gid, at);
 ALTER TABLE queen.group_activity SET (vacuum_truncate = off);
 ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
 
+-- The recent pops of a consumer group, in queues with the option rateLimit. Uncommitted rows count, too. A dump does not
+-- contain these rows, so the window is empty after a restore.
+CREATE TABLE queen.rate_window (
+    gid      bigint NOT NULL,
+    total    bigint NOT NULL,              -- running number of the pop's last delivery
+    messages bigint NOT NULL,
+    at       timestamptz NOT NULL,
+    expired  bigint NOT NULL               -- the deliveries up to this number had left the window
+) USING heap;
+CREATE INDEX rate_window_gid_total_idx ON queen.rate_window (gid, total);
+ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
+    autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
+ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
+
 -- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
 CREATE TABLE queen.first_wait (
     tenant         uuid NOT NULL,
@@ -722,6 +784,42 @@ CREATE TABLE queen.delivery (
 CREATE INDEX delivery_partition_idx ON queen.delivery (gid, pid, (lease_id IS NULL), due_at);
 -- Finds a lease by its id, and a message without a lease by its offset.
 CREATE INDEX delivery_lease_idx ON queen.delivery (lease_id, gid, pid, first_offset);
+
+-- What the consumer said about the last failure of a message that is retried. Only failures write here, so a row outlives
+-- its message until maintenance deletes it. It is valid while `failures` equals the count in delivery or cursor, and
+-- failed_at is not before their failing_since. A dump does not contain these rows.
+CREATE TABLE queen.failed_attempt (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    failed_at timestamptz NOT NULL,
+    failures  bigint NOT NULL,
+    job       text,
+    error     text,                        -- these two are masked as in dead letters
+    traceback text
+) USING heap;
+CREATE INDEX failed_attempt_message_idx ON queen.failed_attempt (gid, pid, at_offset, failures);
+ALTER TABLE queen.failed_attempt SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.failed_attempt REPLICA IDENTITY FULL;
+
+-- The last report of each worker. If two transactions have reported under one name, the newest row is valid. A dump does
+-- not contain these rows.
+CREATE TABLE queen.worker_report (
+    tenant         uuid NOT NULL,
+    started_at     timestamptz NOT NULL,
+    seen_at        timestamptz NOT NULL,
+    name           text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    is_stopped     boolean NOT NULL,
+    running        integer NOT NULL,
+    concurrency    integer,
+    library        text,
+    queues         text NOT NULL,          -- separated by line feeds
+    leases         text NOT NULL           -- their ids, separated by commas
+) USING heap;
+CREATE INDEX worker_report_name_idx ON queen.worker_report (tenant, name, consumer_group);
+ALTER TABLE queen.worker_report SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.worker_report REPLICA IDENTITY FULL;
 
 -- Delivery hints. A row means that the consumer group may find messages in the partition from due_at on. If a
 -- registered group has messages to receive in a partition, there must be a hint, because pops of any partition find
@@ -926,7 +1024,11 @@ CREATE TABLE queen.replay_plan (
     due_at        timestamptz,
     next_at       timestamptz,
     recent_at     timestamptz[] NOT NULL DEFAULT '{}',
-    recent_n      integer[] NOT NULL DEFAULT '{}'
+    recent_n      integer[] NOT NULL DEFAULT '{}',
+    -- These are NULL in the plans of 0.1.0.
+    sources       jsonb,                   -- where the dead letters are from: [{"queue", "consumerGroup"}]
+    repair_payload bytea,                  -- the payload that has repair_hash, until the plan ends
+    repair_is_encrypted boolean
 ) USING heap WITH (fillfactor = 50);
 CREATE INDEX replay_plan_tenant_idx ON queen.replay_plan (tenant, planned_at);
 CREATE INDEX replay_plan_live_idx ON queen.replay_plan (expires_at)
@@ -961,6 +1063,7 @@ CREATE TABLE queen.processed_message (
 CREATE INDEX processed_message_at_idx ON queen.processed_message (at);
 
 -- Timers: messages that queen stores later. One transaction stores the message and deletes the timer.
+-- A row with cron is a schedule, which gets its next time instead. Its timer_key is a line feed and its name.
 CREATE TABLE queen.timer (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -979,12 +1082,20 @@ CREATE TABLE queen.timer (
     last_error     text,                   -- why the last attempt to store the message failed
     created_at     timestamptz NOT NULL,
     updated_at     timestamptz NOT NULL,   -- when the message was last replaced
+    cron           text,                   -- this and the following columns are NULL for other timers
+    time_zone      text,
+    next_run_at    timestamptz,            -- from the expression; it also gives the run its transaction id
+    runs_left      integer,                -- NULL means no limit; with 0, the row only remembers last_run_at until due_at
+    last_run_at    timestamptz,            -- all times up to this one have had their run
+    last_message_id uuid,
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
-CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at);
+-- In both indexes by time, updated_at lets a list continue among a million timers that are due at the same instant.
+CREATE INDEX timer_due_at_idx ON queen.timer (tenant, due_at, updated_at);
 CREATE INDEX timer_message_id_idx ON queen.timer (message_id);
+CREATE INDEX timer_schedule_idx ON queen.timer (next_run_at) WHERE cron IS NOT NULL;
 -- The next three keys are single expressions, so that the planner cannot prefer an index that matches only the tenant.
-CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at);
+CREATE INDEX timer_queue_due_at_idx ON queen.timer ((tenant::text || queue), due_at, updated_at);
 -- The timers that are due later than their place in the partition's order: postponed, or scheduled for the past.
 CREATE INDEX timer_late_idx ON queen.timer ((tenant::text || queue || pg_catalog.chr(10) || partition), deliver_at, updated_at)
     WHERE due_at > deliver_at;
@@ -1246,6 +1357,39 @@ Keeps their partitions locked until the transaction ends.
 Example: SELECT queen.flush();';
 REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 
+-- functions/produce/job_state.sql
+
+-- Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+--
+-- It shows no payload, writes nothing, and works on a standby.
+--
+-- Arguments:
+--   queue           Queue name.
+--   message_id      The message_id that queen.push returned.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
+-- Result: One of these. A dead letter that was replayed or repaired has the state of the new message.
+--         - scheduled: its time has not come.
+--         - waiting: before the first attempt, or between two. In a queue without groups, it waits for any group.
+--         - running: a consumer has a lease on it. Others see that when the pop has committed.
+--         - done: the group has completed or skipped it. Also if it has failed, and no dead letter of it is kept.
+--         - dead: it is a dead letter, open or discarded.
+--         - unknown: the queue has no such message or group, the message was cancelled, or retention has removed it. A dead
+--           letter stays dead after that, unless its push had a transaction_id.
+-- Errors: QN001 (invalid name); 22023 (consumer_group is NULL, and only named groups read the queue).
+-- Example: SELECT queen.job_state('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
+-- Tables: queen.timer, queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.cursor,
+--         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event (read).
+-- Locks: None.
+CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_job_state';
+
+COMMENT ON FUNCTION queen.job_state(text, uuid, text) IS
+'Returns the state of a message for a consumer group: scheduled, waiting, running, done, dead or unknown.
+Example: SELECT queen.job_state(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
+REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
+
 -- functions/produce/push.sql
 
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
@@ -1398,6 +1542,30 @@ COMMENT ON FUNCTION queen.push_many(text, jsonb[], text, text[]) IS
 Example: SELECT * FROM queen.push_many(''orders'', ARRAY[''{"id": 1}'', ''{"id": 2}'']::jsonb[]);';
 REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 
+-- functions/produce/run_schedule.sql
+
+-- Pushes the message of a schedule once more, now. Returns its id, or NULL if there is no such schedule.
+--
+-- The schedule does not change: neither its next time, nor its last run, nor the number of runs that are left.
+--
+-- Arguments:
+--   queue  Queue name.
+--   name   Name of the schedule.
+-- Result: The message id, which is also the transaction id.
+-- Errors: QN001 (invalid name); those of push_batch.
+-- Example: SELECT queen.run_schedule('reports', 'nightly');
+-- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push_batch.
+-- Locks: The partition, until the transaction ends.
+CREATE FUNCTION queen.run_schedule(queue text, name text)
+    RETURNS uuid
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_run_schedule';
+
+COMMENT ON FUNCTION queen.run_schedule(text, text) IS
+'Pushes the message of a schedule once more, now. Returns its id, or NULL if there is no such schedule.
+Example: SELECT queen.run_schedule(''reports'', ''nightly'');';
+REVOKE ALL ON FUNCTION queen.run_schedule(text, text) FROM PUBLIC;
+
 -- functions/produce/run_timers.sql
 
 -- Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
@@ -1426,6 +1594,52 @@ COMMENT ON PROCEDURE queen.run_timers(int, boolean, jsonb) IS
 'Stores the scheduled messages whose time has come. Not allowed inside a transaction block.
 Example: CALL queen.run_timers();';
 REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
+
+-- functions/produce/schedule.sql
+
+-- Pushes a message at the times of a cron expression. Creates the schedule, or changes the one with this name.
+--
+-- Each time has one run, with the transaction id cron:NAME:2026-03-29T01:00:00Z. After an outage, one run stands for all
+-- missed times. If a change of the clock skips a time, the run follows right after the change. If a time occurs twice, it
+-- runs once. Expressions with * or / in the minute or the hour keep their interval instead.
+--
+-- Any number of sessions can declare the same schedule. A new payload, partition or headers keep the next time, and so does
+-- a run that is due. Runs are stored like the messages of push with deliver_at, but queen.timer_horizon_days does not apply.
+--
+-- Arguments:
+--   queue      Queue name. The first run creates the queue if it is missing.
+--   name       Name of the schedule in this queue, up to 486 bytes.
+--   cron       Minute, hour, day, month and weekday, or @hourly, @daily, @weekly, @monthly or @yearly. Then optionally a time
+--              zone; the default is UTC. If both day and weekday are restricted, either may match.
+--   payload    Any JSON value.
+--   partition  Partition name.
+--   headers    A JSON object.
+--   runs       End the schedule after this many more runs, unless it is declared again. NULL means never.
+-- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
+--         while a run is due, but not stored yet.
+-- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the call
+--         must write a schedule that has run or changed since the snapshot.
+-- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
+-- Tables: queen.timer (written); queen.queue (read).
+-- Locks: None if nothing must be written. Otherwise, until the transaction ends, the schedule does not run, and other changes
+--        of the tenant's schedules wait.
+CREATE FUNCTION queen.schedule(
+    queue text,
+    name text,
+    cron text,
+    payload jsonb,
+    partition text DEFAULT 'Default',
+    headers jsonb DEFAULT NULL,
+    runs integer DEFAULT NULL
+)
+    RETURNS TABLE (status text, next_run_at timestamptz)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_schedule';
+
+COMMENT ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) IS
+'Pushes a message at the times of a cron expression. Creates the schedule, or changes the one with this name.
+Example: SELECT * FROM queen.schedule(''reports'', ''nightly'', ''30 2 * * * Europe/Berlin'', ''{"job_type": "report"}'');';
+REVOKE ALL ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) FROM PUBLIC;
 
 -- functions/produce/timer.sql
 
@@ -1486,6 +1700,30 @@ COMMENT ON FUNCTION queen.transaction(json) IS
 Requires both roles, queen_producer and queen_consumer.
 Example: SELECT queen.transaction(''[{"type": "push", "items": [{"queue": "invoices", "payload": {"order": 1}}]}]'');';
 REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
+
+-- functions/produce/unschedule.sql
+
+-- Ends a schedule. Returns false if there is none with this name.
+--
+-- Runs that are stored already stay in the queue. A worker that declares the schedule creates it again.
+--
+-- Arguments:
+--   queue  Queue name.
+--   name   Name of the schedule.
+-- Result: true if the call has ended the schedule.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT queen.unschedule('reports', 'nightly');
+-- Tables: queen.timer (updated); queen.dlq_event (written).
+-- Locks: Until the transaction ends, the schedule does not run, and other changes of the tenant's schedules wait.
+CREATE FUNCTION queen.unschedule(queue text, name text)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_unschedule';
+
+COMMENT ON FUNCTION queen.unschedule(text, text) IS
+'Ends a schedule. Returns false if there is none with this name.
+Example: SELECT queen.unschedule(''reports'', ''nightly'');';
+REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 
 -- functions/consume/ack.sql
 
@@ -1990,6 +2228,33 @@ COMMENT ON FUNCTION queen.renew_leases(uuid[], int) IS
 Example: SELECT * FROM queen.renew_leases(ARRAY(SELECT lease_id FROM queen.pop(''orders'', ''billing'') LIMIT 1), 300);';
 REVOKE ALL ON FUNCTION queen.renew_leases(uuid[], int) FROM PUBLIC;
 
+-- functions/consume/report_worker.sql
+
+-- Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
+--
+-- The report has no effect on deliveries. If the transaction does nothing else, its commit does not wait for the disk.
+-- queen keeps the last report of a worker for an hour, and at most 5000 workers of a tenant.
+--
+-- Arguments:
+--   worker          Name of the worker, such as its host and process id.
+--   consumer_group  Its consumer group. NULL means __QUEUE_MODE__.
+--   queues          The queues that it reads, at most 1000. They need not exist.
+--   details         An object with the optional keys library (a text), concurrency (an integer), leases (the ids of the
+--                   leases that it holds) and stopped (true in its last call). Other keys are ignored.
+-- Errors: QN001 (invalid name); 22023 (too many queues, or a key of details has the wrong type).
+-- Example: SELECT queen.report_worker('web-1 4711', 'billing', '{orders}', '{"concurrency": 4}');
+-- Tables: queen.worker_report (written).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.report_worker(worker text, consumer_group text, queues text[], details jsonb DEFAULT '{}')
+    RETURNS void
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_report_worker';
+
+COMMENT ON FUNCTION queen.report_worker(text, text, text[], jsonb) IS
+'Reports that a worker is alive, for the view workers and for status. Call it every 10 seconds.
+Example: SELECT queen.report_worker(''web-1 4711'', ''billing'', ''{orders}'', ''{"concurrency": 4}'');';
+REVOKE ALL ON FUNCTION queen.report_worker(text, text, text[], jsonb) FROM PUBLIC;
+
 -- functions/consume/wait.sql
 
 -- Sleeps until a consumer group may find a message in a queue, or until timeout_ms milliseconds have passed.
@@ -2078,14 +2343,21 @@ REVOKE ALL ON PROCEDURE queen.wait_any(text[], text, int, text[]) FROM PUBLIC;
 -- Result: One row for each queue of the current tenant, with consumer_group NULL, and one for each group of a queue.
 --         The counts are the same as in the views. partitions_pending counts partitions with a pending message, and
 --         partitions_with_messages counts partitions with a stored message.
+--         The last four columns are NULL without a group:
+--         - due: the pending messages that are neither in a pause before their retry nor within delayedProcessing.
+--         - due_since: since when the oldest of them has been due.
+--         - reason: why messages wait, as in queen.status.
+--         - workers: the rows of queen.workers that are alive, and have this group and queue.
 -- Example: SELECT queue, pending FROM queen.depths() WHERE consumer_group IS NULL;
--- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
+-- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor,
+--         queen.worker_report (read).
 -- Locks: None.
 CREATE FUNCTION queen.depths(OUT queue text, OUT consumer_group text, OUT partitions bigint, OUT messages bigint, OUT pending bigint,
                              OUT processing bigint, OUT oldest_pending_at timestamptz, OUT partitions_with_lag bigint,
                              OUT total_lag bigint, OUT oldest_unsettled_at timestamptz, OUT active_leases bigint,
                              OUT leased_partitions bigint, OUT settled bigint, OUT partitions_pending bigint,
-                             OUT partitions_with_messages bigint)
+                             OUT partitions_with_messages bigint, OUT due bigint, OUT due_since timestamptz, OUT reason text,
+                             OUT workers int)
     RETURNS SETOF record
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
     AS 'MODULE_PATHNAME', 'queen_depths';
@@ -2124,6 +2396,160 @@ COMMENT ON FUNCTION queen.find_messages(text, text, int, int) IS
 'Finds stored messages by their transaction id or message id, in all partitions. messages_at returns the messages.
 Example: SELECT m.* FROM queen.find_messages(''order-1'') f, queen.messages_at(f.partition_ids, f.offsets) m;';
 REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
+
+-- functions/inspect/job.sql
+
+-- Returns one scheduled or stored message by its id, with its payload and its entries in queen.jobs.
+--
+-- Arguments:
+--   queue       Queue name.
+--   message_id  The message_id that queen.push returned.
+--   redacted    If true, redact the message as queen.messages does.
+-- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
+--         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
+--         - payloadText: at most the first 256000 characters of the payload.
+--         - jobs: its rows of queen.jobs, as queen.job_json writes them. Empty if it waits for its first delivery, or is
+--           settled.
+-- Errors: 22023 (queue or message_id is NULL); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT queen.job(queue, message_id) FROM queen.jobs('scheduled', max_rows => 1);
+-- Tables: Those of jobs; queen.transaction_id (read).
+-- Locks: None.
+CREATE FUNCTION queen.job(queue text, message_id uuid, redacted boolean DEFAULT false)
+    RETURNS json
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 10000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+DECLARE
+    -- `IS NOT DISTINCT FROM` keeps the planner from reading all timers of the queue through the primary key.
+    key     constant text := (SELECT t.timer_key FROM queen.timer t
+                               WHERE t.message_id = $2 AND (t.tenant, t.queue) IS NOT DISTINCT FROM (queen.current_tenant(), $1)
+                                 AND t.cron IS NULL LIMIT 1);
+    message queen.stored_message;
+    entries queen.job_entry[];
+BEGIN
+    IF key IS NOT NULL THEN
+        message := queen.timer($1, key, $3);
+        entries := ARRAY(SELECT j FROM queen.scheduled_job($1, key, $3) j);
+    ELSE
+        SELECT m.* INTO message
+          FROM queen.locate_message($1, $2) l CROSS JOIN queen.messages_at(ARRAY[l.partition_id], ARRAY[l.at_offset], $3) m;
+        IF NOT FOUND THEN
+            RETURN NULL;
+        END IF;
+        entries := ARRAY(SELECT j FROM queen.received_jobs(NULL, $1, NULL, message.partition_id, message."offset", redacted => $3) j
+                          ORDER BY j.consumer_group COLLATE "C");
+    END IF;
+    RETURN json_build_object(
+        'queue', message.queue, 'partition', message.partition, 'partitionId', message.partition_id, 'offset', message."offset",
+        'messageId', message.message_id, 'transactionId', message.transaction_id,
+        'jobType', coalesce((entries[1]).job_type, queen.job_type_of(message.payload)),
+        'payloadText', left(message.payload_text, 256000), 'payloadBytes', message.payload_bytes, 'headers', message.headers,
+        'redacted', message.is_redacted, 'encrypted', message.is_encrypted,
+        'jobs', (SELECT coalesce(json_agg(queen.job_json(e)), '[]') FROM unnest(entries) e));
+END
+$$;
+
+COMMENT ON FUNCTION queen.job(text, uuid, boolean) IS
+'Returns one scheduled or stored message by its id, with its payload and its entries in queen.jobs.
+Example: SELECT queen.job(queue, message_id) FROM queen.jobs(''scheduled'', max_rows => 1);';
+REVOKE ALL ON FUNCTION queen.job(text, uuid, boolean) FROM PUBLIC;
+
+-- functions/inspect/job_counts.sql
+
+-- Counts the messages that queen.jobs lists in each state. It stops at 10000 scheduled ones.
+--
+-- Arguments:
+--   queue           Only this queue.
+--   consumer_group  Only this group. Scheduled messages are for all groups.
+-- Result: One row. A message counts once for each group that runs or retries it.
+-- Errors: None.
+-- Example: SELECT * FROM queen.job_counts('orders');
+-- Tables: Those of depths; queen.timer (read).
+-- Locks: None.
+CREATE FUNCTION queen.job_counts(queue text DEFAULT NULL, consumer_group text DEFAULT NULL,
+                                 OUT scheduled bigint, OUT running bigint, OUT retrying bigint)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+BEGIN
+    scheduled := (SELECT least(count(*), 10000) FROM queen.next_timers($1, NULL, 10000));
+    SELECT coalesce(sum(r.last_offset - r.first_offset + 1) FILTER (WHERE r.running_since IS NOT NULL), 0),
+           coalesce(sum(r.last_offset - r.first_offset + 1) FILTER (WHERE r.running_since IS NULL), 0)
+      INTO running, retrying
+      FROM queen.received_ranges($1, $2, NULL) r;
+END
+$$;
+
+COMMENT ON FUNCTION queen.job_counts(text, text) IS
+'Counts the messages that queen.jobs lists in each state. It stops at 10000 scheduled ones.
+Example: SELECT * FROM queen.job_counts(''orders'');';
+REVOKE ALL ON FUNCTION queen.job_counts(text, text) FROM PUBLIC;
+
+-- functions/inspect/jobs.sql
+
+-- Lists scheduled, running or retrying messages, with job type, attempt, last error and worker.
+--
+-- A message is retrying from the end of an attempt that has not settled it until its next delivery. In an ordered
+-- partition, that is only the first message. A page of scheduled messages costs the same however many there are. The
+-- other states read all partitions, like depths, and miss a pop whose transaction is still open.
+--
+-- Arguments:
+--   state           scheduled, running or retrying.
+--   queue           Only this queue.
+--   consumer_group  Only this group. Scheduled messages are for all groups.
+--   after           The page_cursor of the last row of the previous page.
+--   max_rows        Return at most this many rows, up to 10000.
+--   redacted        If true, take the job type from the payload as queen.messages redacts it.
+-- Result: The jobs in the order of due_at, or of running_since. A restore loses error, traceback and failed_at.
+-- Errors: 22023 (unknown state, or invalid after or max_rows); QN011 (damaged segment); QN012 (unknown segment format).
+-- Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs('retrying', 'orders');
+-- Tables: Those of depths and messages_at; queen.timer, queen.failed_attempt, queen.worker_report (read).
+-- Locks: None.
+CREATE FUNCTION queen.jobs(
+    state text,
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 100,
+    redacted boolean DEFAULT false
+)
+    RETURNS SETOF queen.job_entry
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 100
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+DECLARE
+    wanted constant int := coalesce(max_rows, 100);
+    -- The first digit keeps the number within a bigint, and a time within its type.
+    digits constant text := '[0-8][0-9]{18}';
+    id     constant text := '[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}';
+    form   constant text := CASE state WHEN 'scheduled' THEN concat_ws('[.]', digits, digits, id)
+                                       ELSE concat_ws('[.]', '[0-9]{19}', id, digits, digits) END;
+BEGIN
+    IF NOT coalesce(state IN ('scheduled', 'running', 'retrying'), false) THEN
+        RAISE EXCEPTION 'state must be scheduled, running or retrying, got "%"', left(state, 64) USING ERRCODE = '22023';
+    ELSIF wanted NOT BETWEEN 0 AND 10000 THEN
+        RAISE EXCEPTION 'max_rows must be from 0 to 10000, got %', wanted USING ERRCODE = '22023';
+    ELSIF after !~ ('^' || form || '$') THEN
+        RAISE EXCEPTION 'after must be the page_cursor of a % job', state USING ERRCODE = '22023';
+    ELSIF state = 'scheduled' THEN
+        RETURN QUERY
+        SELECT j.*
+          FROM (SELECT * FROM queen.next_timers($2, after, wanted) n ORDER BY n.due_at, n.updated_at, n.message_id LIMIT wanted) t
+         CROSS JOIN queen.scheduled_job(t.queue, t.timer_key, redacted) j
+         ORDER BY j.page_cursor COLLATE "C";
+    ELSE
+        RETURN QUERY SELECT * FROM queen.received_jobs($1, $2, $3, after => after, max_rows => wanted, redacted => redacted);
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION queen.jobs(text, text, text, text, int, boolean) IS
+'Lists scheduled, running or retrying messages, with job type, attempt, last error and worker.
+Example: SELECT message_id, job_type, attempt, error, due_at FROM queen.jobs(''retrying'', ''orders'');';
+REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUBLIC;
 
 -- functions/inspect/message.sql
 
@@ -2419,8 +2845,8 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --   ordered partition, a retry without a pause counts too. Also partitionId, offset and deliveries of the worst one;
 --   text has the remedy. Only the 50 groups that are furthest behind are searched, and in each the first 200 leases,
 --   retries or partitions.
--- - behind: a consumer group that has not processed a message for more than 5 minutes; since is the time of this
---   message.
+-- - behind: a consumer group for which a message has been due for more than 5 minutes, and is not taken; count is the
+--   number of due messages. Also reason, as in groups. Messages that run, or rest before a retry, do not count.
 -- - no_reader: a queue with messages for more than 5 minutes that no consumer group reads, unless it is the target
 --   of a deadLetterTo.
 -- - no_retention: a queue that keeps at least 100,000 messages for ever, although all its groups have processed them;
@@ -2440,10 +2866,16 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --           processed in between.
 --         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
 --           each kind, but up to 50 plans.
---         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused"}, first
---           the paused groups, and then those that are furthest behind. behindSeconds is the age of the oldest message
---           that the group has not processed. group is null for a queue with messages that no group reads; such a
---           target of a deadLetterTo is left out.
+--         - groups: {"queue", "group", "waiting", "inProgress", "behindSeconds", "stored", "settled", "paused", "due",
+--           "dueSeconds", "reason", "workers"}, first the paused groups, and then those whose messages have been due
+--           longest. behindSeconds is the age of the oldest message that the group has not processed. due counts the waiting
+--           messages that do not rest before a retry, and dueSeconds is how long the first has been due. workers counts the
+--           living rows of queen.workers. group is null for a queue with messages that no group reads; such a target of a
+--           deadLetterTo is left out.
+--         - reason: why messages wait, or null. It is paused; retry_pause (all rest, or wait behind one that does);
+--           rate_limit; concurrency_limit; no_worker (no lease, no open pop, and for 30 seconds no call of a consumer and
+--           no report of a worker); or slow (none of these, and a message has been due for 5 seconds). A standby, or a
+--           server that has not preloaded queen, never says no_worker.
 --         - more: the number of groups that are not in the list.
 -- Errors: None.
 -- Example: SELECT a ->> 'kind' AS kind, a ->> 'queue' AS queue, a ->> 'count' AS count FROM json_array_elements(queen.status() -> 'attention') a;
@@ -2470,12 +2902,16 @@ BEGIN
          WHERE q.tenant = me AND o.target NOT IN ('', q.name)),
     depth AS MATERIALIZED (
         SELECT d.*, round(coalesce(extract(epoch FROM now - d.oldest_unsettled_at), 0), 1) AS behind,
+               CASE WHEN d.consumer_group IS NULL THEN d.oldest_unsettled_at ELSE d.due_since END AS overdue_at,
                d.groups = 0 AND d.queue IN (SELECT c.queue FROM copies c) AS is_archive
           FROM counted d),
     place AS MATERIALIZED (
-        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.oldest_unsettled_at,
+        SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
+               coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
+               d.reason, coalesce(d.workers, 0) AS workers,
                s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
-               row_number() OVER (ORDER BY s.paused_at IS NULL, d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
+               row_number() OVER (ORDER BY s.paused_at IS NULL, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) DESC,
+                                           d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
           FROM depth d
           LEFT JOIN queen.queue q ON q.tenant = me AND q.name = d.queue AND d.consumer_group IS NOT NULL
           LEFT JOIN queen.subscription s ON s.qid = q.qid AND s.name = d.consumer_group
@@ -2489,7 +2925,7 @@ BEGIN
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, m.*
           FROM (SELECT * FROM (SELECT * FROM place w WHERE w.gid IS NOT NULL AND w.paused_at IS NULL AND w.total_lag > 0
-                                ORDER BY w.rank LIMIT 50) w
+                                ORDER BY w.behind DESC, w.rank LIMIT 50) w
                  WHERE coalesce(w.options::json ->> 'maxDeliveries', '0') = '0') g
          CROSS JOIN LATERAL (
                (SELECT d.pid, d.first_offset, d.last_offset - d.first_offset + 1 AS messages,
@@ -2554,11 +2990,11 @@ BEGIN
                                    u.consumer_group, u.deliveries))
            FROM unanswered u ORDER BY u.rank, u.deliveries DESC, u.pid, u.first_offset LIMIT 10)
          UNION ALL
-        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.oldest_unsettled_at, json_build_object(
+        (SELECT CASE WHEN g.consumer_group IS NULL THEN 7 ELSE 6 END, g.overdue_at, json_build_object(
                     'kind', CASE WHEN g.consumer_group IS NULL THEN 'no_reader' ELSE 'behind' END,
-                    'queue', g.queue, 'group', g.consumer_group, 'count', g.total_lag, 'since', g.oldest_unsettled_at)
+                    'queue', g.queue, 'group', g.consumer_group, 'count', g.due, 'since', g.overdue_at, 'reason', g.reason)
            FROM (SELECT w.*, row_number() OVER (PARTITION BY w.consumer_group IS NULL ORDER BY w.rank) AS place FROM place w
-                  WHERE w.paused_at IS NULL AND w.behind > 300) g
+                  WHERE w.paused_at IS NULL AND w.overdue > 300) g
           WHERE g.place <= 10)
          UNION ALL
         (SELECT 10, NULL, json_build_object(
@@ -2609,7 +3045,8 @@ BEGIN
                'groups', (SELECT coalesce(json_agg(json_build_object(
                                      'queue', g.queue, 'group', g.consumer_group, 'waiting', g.pending, 'inProgress', g.processing,
                                      'behindSeconds', g.behind, 'stored', g.settled + g.total_lag, 'settled', g.settled,
-                                     'paused', g.paused_at IS NOT NULL) ORDER BY g.rank), '[]')
+                                     'paused', g.paused_at IS NOT NULL, 'due', g.due, 'dueSeconds', g.overdue, 'reason', g.reason,
+                                     'workers', g.workers) ORDER BY g.rank), '[]')
                             FROM place g WHERE max_groups IS NULL OR g.rank <= max_groups),
                'more', (SELECT count(*) FROM place g WHERE g.rank > max_groups))
       INTO result;
@@ -2627,7 +3064,7 @@ REVOKE ALL ON FUNCTION queen.status(int) FROM PUBLIC;
 -- Creates a queue or changes its options. Returns all options with their values.
 -- With mode merge, options that the call does not name keep their value; with replace, they get their default.
 -- null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
--- partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
+-- partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 --
 -- A queue needs no configuration: the first push creates it with the defaults, except that leaseTime is 60 seconds
 -- instead of 300.
@@ -2658,7 +3095,7 @@ COMMENT ON FUNCTION queen.configure(text, jsonb, text) IS
 'Creates a queue or changes its options. Returns all options with their values.
 With mode merge, options that the call does not name keep their value; with replace, they get their default.
 null sets the default. Common options: leaseTime, retryLimit, retryBackoff, retryDelay, parallel, concurrency,
-partitionConcurrency, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
+partitionConcurrency, rateLimit, dedupWindowSeconds, retentionSeconds, completedRetentionSeconds.
 Example: SELECT queen.configure(''orders'', ''{"leaseTime": 120, "retryLimit": 5}'');';
 REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 
@@ -2812,6 +3249,38 @@ COMMENT ON FUNCTION queen.resume_group(text, text) IS
 'Resumes a paused consumer group in a queue. Returns false if it was not paused.
 Example: SELECT queen.resume_group(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
+
+-- functions/admin/run_now.sql
+
+-- Makes a scheduled message due now, or ends the pause before its retry. Returns due, waiting, running, done or unknown.
+--
+-- The message keeps its id and its count of failures. The commit wakes waiting consumers, and the audit log records the
+-- change. A pause of the group and the queue's limits still apply.
+--
+-- Arguments:
+--   queue           Queue name.
+--   message_id      The message_id that queen.push returned.
+--   consumer_group  End the pause only for this group. NULL means all groups. A scheduled message is always for all.
+-- Result: Of several groups, the first of these that applies to one.
+--         - due: the call has made the message due. Only this result changes something.
+--         - running: a consumer has a lease on it.
+--         - waiting: it is due already, or waits behind another message, or for delayedProcessing.
+--         - done: the group has settled it.
+--         - unknown: the queue has no such message, or no such group.
+-- Errors: QN001 (invalid name).
+-- Example: SELECT queen.run_now('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
+-- Tables: queen.timer, queen.cursor, queen.delivery, queen.ready, queen.dlq_event (written).
+-- Locks: The message or, in an ordered partition, the group's cursor, until the transaction ends. The call waits for a
+--        transaction that is changing them.
+CREATE FUNCTION queen.run_now(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+    RETURNS text
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
+    AS 'MODULE_PATHNAME', 'queen_run_now';
+
+COMMENT ON FUNCTION queen.run_now(text, uuid, text) IS
+'Makes a scheduled message due now, or ends the pause before its retry. Returns due, waiting, running, done or unknown.
+Example: SELECT queen.run_now(''emails'', message_id) FROM queen.push(''emails'', ''{"to": "ada@example.com"}'', delay => ''1 day'');';
+REVOKE ALL ON FUNCTION queen.run_now(text, uuid, text) FROM PUBLIC;
 
 -- functions/admin/seek.sql
 
@@ -3161,8 +3630,9 @@ BEGIN
         RAISE EXCEPTION 'note must not be blank' USING ERRCODE = '22023';
     END IF;
     PERFORM queen.check_note('note', note), queen.check_note('filter', filter::text);
-    -- dlq_tally has the counts for all other keys, so the dry run reads no dead letters.
-    IF dry_run AND NOT filter ?| ARRAY['from', 'to', 'payload', 'overtaken'] THEN
+    -- dlq_tally has the counts for these keys, so the dry run reads no dead letters.
+    IF dry_run AND (CASE WHEN jsonb_typeof(filter) = 'object'
+                         THEN filter - ARRAY['queue', 'consumerGroup', 'class', 'code', 'fingerprint'] = '{}' END) THEN
         -- This call only checks the filter.
         PERFORM FROM queen.dlq_select(me, NULL, filter, 0);
         SELECT coalesce(sum(t.n), 0) INTO done FROM queen.dlq_tally t
@@ -3302,6 +3772,112 @@ COMMENT ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boo
 'Reads the audit log of dead letters: who changed dead letters, groups and queues, how, when and why.
 Example: SELECT at, actor, action, detail FROM queen.dlq_events(''orders'', newest_first => true, records => false);';
 REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) FROM PUBLIC;
+
+-- functions/dead_letters/dlq_export.sql
+
+-- Exports the dead letters that match a filter as JSON Lines, newest failure first.
+--
+-- Each line is a dead letter as in queen.dlq_list_json, and is redacted as there. Its key data is the stored payload,
+-- with spaces for line breaks. If that changes the text, the key payloadText has it byte for byte.
+--
+-- If the export has payloads that viewers see redacted, the audit log gets the event payload_revealed. So on a standby,
+-- operators pass `redacted => true`. Through a router, the lines come shard by shard, and the export fails if a shard is down.
+--
+-- Arguments:
+--   queue           Export only dead letters of this queue.
+--   consumer_group  Export only dead letters of this consumer group.
+--   failure_class   Export only dead letters of this class.
+--   error_code      Export only dead letters with this code. An empty text means dead letters without a code.
+--   fingerprint     Export only dead letters with this fingerprint.
+--   status          Export only dead letters with this status. all means every status; NULL means pending and approved.
+--   from            Export only dead letters whose message failed at or after this time.
+--   to              Export only dead letters whose message failed before this time.
+--   job             Export only dead letters of this job type.
+--   error           Export only dead letters whose error contains this text, in any case.
+--   payload         Export only dead letters for which the first result of this JSON path is neither missing nor false nor null.
+--   redacted        If true, redact encrypted payloads even if the caller may read them.
+--   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
+--                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
+-- Result: A row for each dead letter.
+-- Errors: Those of queen.dlq_list; 42601 (payload is no JSON path).
+-- Example: SELECT line FROM queen.dlq_export('orders', error => 'timeout');
+-- Tables: Those of queen.dlq_list; queen.dlq_event (written).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.dlq_export(
+    queue text DEFAULT NULL,
+    consumer_group text DEFAULT NULL,
+    failure_class text DEFAULT NULL,
+    error_code text DEFAULT NULL,
+    fingerprint text DEFAULT NULL,
+    status text DEFAULT NULL,
+    "from" timestamptz DEFAULT NULL,
+    "to" timestamptz DEFAULT NULL,
+    job text DEFAULT NULL,
+    error text DEFAULT NULL,
+    payload text DEFAULT NULL,
+    redacted boolean DEFAULT false,
+    after text DEFAULT NULL
+)
+    RETURNS TABLE (line text, page_cursor text)
+    LANGUAGE plpgsql VOLATILE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+DECLARE
+    page_bytes constant int := 2097152;
+    path     constant jsonpath := queen.payload_filter(payload);
+    reveals  constant boolean := redacted IS NOT TRUE AND has_function_privilege('queen.dlq_move_v1(uuid, text, text)', 'EXECUTE');
+    listed   queen.dead_letter;
+    revealed uuid[] := '{}';
+    -- Batches begin small, because a page may have room for only a few payloads.
+    batch    int := 4;
+    in_batch int;
+    checked  bigint := 0;
+    bytes    bigint := 0;
+    is_full  boolean := false;
+BEGIN
+    page_cursor := after;
+    LOOP
+        in_batch := 0;
+        FOR listed IN SELECT * FROM queen.dlq_list($1, $2, $3, $4, $5, $6, $7, $8, page_cursor, batch, redacted) LOOP
+            page_cursor := listed.page_cursor;
+            in_batch := in_batch + 1;
+            -- The line is also NULL if the dead letter was deleted just now.
+            line := CASE WHEN num_nonnulls(job, error, path) = 0 OR queen.dlq_matches(listed, job, error, path)
+                         THEN queen.dlq_record_json(listed.id, redacted) END;
+            IF line IS NOT NULL THEN
+                -- JSON has line breaks only between its tokens.
+                line := replace(replace(line, E'\n', ' '), E'\r', ' ');
+                IF listed.payload_text ~ E'[\n\r]|^[ \t]|[ \t]$' THEN
+                    line := left(line, -1) || ',"payloadText":' || to_json(listed.payload_text) || '}';
+                END IF;
+                IF reveals AND listed.redaction = 'encrypted' THEN
+                    revealed := revealed || listed.id;
+                END IF;
+                RETURN NEXT;
+            END IF;
+            checked := checked + 1;
+            bytes := bytes + coalesce(octet_length(line), 0);
+            is_full := after IS NOT NULL AND (checked >= 1020 OR bytes >= page_bytes);
+            EXIT WHEN is_full;
+        END LOOP;
+        IF cardinality(revealed) >= 10000 OR cardinality(revealed) > 0 AND (is_full OR in_batch < batch) THEN
+            PERFORM queen.dlq_record_reveal(revealed);
+            revealed := '{}';
+        END IF;
+        EXIT WHEN is_full OR in_batch < batch;
+        batch := least(batch * 2, 512);
+    END LOOP;
+    IF is_full THEN
+        line := NULL;
+        RETURN NEXT;
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
+'Exports the dead letters that match a filter as JSON Lines, newest failure first.
+Example: SELECT line FROM queen.dlq_export(''orders'', error => ''timeout'');';
+REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures.sql
 
@@ -3611,9 +4187,8 @@ REVOKE ALL ON FUNCTION queen.dlq_purge(text, text) FROM PUBLIC;
 -- consumer that passes `x-causation-id` to queen.process_once skips it if it has processed the original. The dead
 -- letter gets the status replayed, and the audit log the hashes of both payloads.
 --
--- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. The plan stores only a hash, so
--- send the payload to the approver, who compares its SHA-256 with repairHash. Then pass the same payload, byte for
--- byte, and the same destination. The repair completes the plan.
+-- If the queue has requireApproval, first call queen.dlq_plan with the argument repair. After the approval, call
+-- queen.dlq_send_repair, or pass the same payload, byte for byte, and the same destination. The repair completes the plan.
 --
 -- Arguments:
 --   dlq_id        Id of the dead letter, which must be pending or approved.
@@ -3852,9 +4427,9 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   ids           Replay the dead letters with these ids. The call ignores dead letters that do not exist or are not
 --                 pending.
 --   filter        Instead of ids, all pending dead letters that match all keys: queue, consumerGroup, class, code,
---                 fingerprint, from and to (failed_at is at or after from, and before to), and payload (a jsonpath
---                 whose first result is neither missing nor false nor null). {"overtaken": "no"} leaves out the
---                 overtaken ones, however many there are.
+--                 fingerprint, job, error (a part of its text, in any case), from and to (failed_at is at or after from,
+--                 and before to), and payload (a jsonpath whose first result is neither missing nor false nor null).
+--                 {"overtaken": "no"} leaves out the overtaken ones, however many there are.
 --   to_queue      Destination queue. NULL means the original queue of each message.
 --   to_partition  Destination partition. NULL means the original partition of each message.
 --   rate          Replay this many messages per second, 0.0001 to 100000.
@@ -3865,21 +4440,26 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --   expires_in    After this time, the plan can no longer be approved, started or continued; at most 30 days.
 --   max_records   Refuse the plan if it selects more dead letters than this; at most 1000000.
 --   dry_run       If true, return the plan without storing it.
---   repair        The corrected payload for the one dead letter in ids. The plan stores only its hash. After the
---                 approval, call queen.dlq_repair with this payload; queen.dlq_run refuses such a plan.
+--   repair        The corrected payload for the one dead letter in ids. queen.dlq_plan_repair shows it, and
+--                 queen.dlq_send_repair sends it; queen.dlq_run refuses such a plan. The plan keeps it until it ends,
+--                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
+--                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "sample"}.
+--         "digest", "expiresAt", "repairHash", "otherGroups", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
 --         - repairHash: the SHA-256 of repair in hex, or null.
+--         - otherGroups: {"count", "sample"}, the groups that also get messages of the plan, even if they have processed
+--           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
 --           later messages in `later`. Only the first 10000 dead letters are checked, which takes at most about a
 --           second.
 -- Errors: 22023 (invalid argument); QN001 (invalid name); QN025 (the plan selects more than max_records); QN002 (repair
---         contains "[REDACTED]"); QN010 (the filter must read an encrypted payload, and the keys are invalid).
+--         contains "[REDACTED]"); QN003 (repair is too large);
+--         QN010 (the filter must read an encrypted payload, and the keys are invalid).
 -- Example: SELECT queen.dlq_plan('warehouse was down', 'change 4711', filter => '{"queue": "orders", "class": "transient"}', dry_run => true);
 -- Tables: queen.dead_letter_record, queen.queue (read); queen.replay_plan, queen.replay_item, queen.dlq_event
 --         (written).
@@ -3936,10 +4516,6 @@ BEGIN
     IF repair IS NOT NULL AND cardinality(ids) IS DISTINCT FROM 1 THEN
         RAISE EXCEPTION 'a repair is of one record' USING ERRCODE = '22023', HINT = 'Give its id, alone, in ids.';
     END IF;
-    IF position('[REDACTED]' IN repair::text) > 0 THEN
-        RAISE EXCEPTION 'the payload has redacted values'
-              USING ERRCODE = 'QN002', HINT = 'Take what stands for "[REDACTED]" from its source.';
-    END IF;
     FOREACH bad IN ARRAY ARRAY[dlq_plan.to_queue, dlq_plan.to_partition] LOOP
         IF btrim(bad) = '' OR length(bad) > 255 OR bad ~ '[[:cntrl:]]' THEN
             RAISE EXCEPTION 'the destination has a name that is not allowed' USING ERRCODE = 'QN001';
@@ -3954,13 +4530,17 @@ BEGIN
     END IF;
     chosen := coalesce(chosen, '{}');
 
+    WITH source AS MATERIALIZED (
+        SELECT r.queue, r.consumer_group, count(*) AS n
+          FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY 1, 2)
     SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.queue, 'records', q.n, 'needsApproval', q.needs)
-                              ORDER BY q.queue), '[]'), coalesce(bool_or(q.needs), false)
-      INTO queues, plan.needs_approval
-      FROM (SELECT r.queue, count(*) AS n, coalesce((
+                              ORDER BY q.queue), '[]'), coalesce(bool_or(q.needs), false),
+           (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', s.queue, 'consumerGroup', s.consumer_group)), '[]') FROM source s)
+      INTO queues, plan.needs_approval, plan.sources
+      FROM (SELECT s.queue, sum(s.n) AS n, coalesce((
                      SELECT o.options::jsonb @> '{"requireApproval": true}'
-                       FROM queen.queue o WHERE o.tenant = me AND o.name = r.queue), false) AS needs
-              FROM unnest(chosen) c JOIN queen.dead_letter_record r ON r.id = c GROUP BY r.queue) q;
+                       FROM queen.queue o WHERE o.tenant = me AND o.name = s.queue), false) AS needs
+              FROM source s GROUP BY s.queue) q;
     SELECT coalesce(jsonb_agg(jsonb_build_object(
                'dlqId', r.id, 'queue', r.queue, 'partition', r.partition, 'consumerGroup', r.consumer_group,
                'messageId', r.message_id, 'transactionId', r.transaction_id, 'failureClass', r.failure_class,
@@ -4017,6 +4597,10 @@ BEGIN
     plan.expires_at := clock_timestamp() + expires_in;
     plan.planned := cardinality(chosen);
     plan.repair_hash := encode(sha256(convert_to(repair::text, 'UTF8')), 'hex');
+    IF repair IS NOT NULL THEN
+        SELECT s.payload, s.is_encrypted INTO plan.repair_payload, plan.repair_is_encrypted
+          FROM queen.seal_repair(coalesce(chosen[1], gen_random_uuid()), repair, plan.to_queue) s;
+    END IF;
     plan.planned_by := queen.actor();
     plan.planned_at := clock_timestamp();
     plan.digest := queen.replay_digest(plan, chosen);
@@ -4038,7 +4622,8 @@ BEGIN
         'planId', CASE WHEN NOT coalesce(dry_run, false) THEN plan.plan_id END, 'planned', plan.planned,
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
-        'repairHash', plan.repair_hash, 'sample', sample) || coalesce(late, '{}');
+        'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
+        'sample', sample) || coalesce(late, '{}');
 END
 $$;
 
@@ -4136,6 +4721,36 @@ COMMENT ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) IS
 Example: SELECT r.transaction_id, r.state, r.progress FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r;';
 REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 
+-- functions/replay/dlq_plan_repair.sql
+
+-- Shows what the repair of a replay plan changes, for the approver.
+--
+-- If the dead letter is redacted, or encrypted by the option deadLetterPayload, viewers see only the allowed values of
+-- both payloads. Roles that may call queen.dlq_move_v1 see the whole corrected payload, and the audit log records that as
+-- payload_revealed.
+--
+-- Arguments:
+--   plan_id   Id of the replay plan.
+--   redacted  If true, redact the payloads even if the caller may read them.
+-- Result: One row, or none if the plan is not for a repair.
+--         - original, repaired: the texts of both payloads, NULL if their key is missing. repaired is also NULL if the plan
+--           has ended or has kept only the hash.
+--         - difference: their unified diff, with one value on each line. NULL if one is NULL or longer than 1 MiB.
+--         - is_redacted: values are hidden from the caller, so the difference may lack changes.
+-- Errors: QN020 (no such plan); QN024 (the payload is not the planned one); QN010 (it is encrypted and the keys are invalid).
+-- Example: SELECT r.difference FROM queen.replay_plans p, queen.dlq_plan_repair(p.plan_id) r WHERE p.state = 'planned';
+-- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.queue (read); queen.dlq_event (written).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_plan_repair(plan_id uuid, redacted boolean DEFAULT false)
+    RETURNS TABLE (dlq_id uuid, original text, repaired text, difference text, is_redacted boolean)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_dlq_plan_repair';
+
+COMMENT ON FUNCTION queen.dlq_plan_repair(uuid, boolean) IS
+'Shows what the repair of a replay plan changes, for the approver.
+Example: SELECT r.difference FROM queen.replay_plans p, queen.dlq_plan_repair(p.plan_id) r WHERE p.state = ''planned'';';
+REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
+
 -- functions/replay/dlq_plan_status.sql
 
 -- Returns the state and progress of a replay plan, and the results of its canary.
@@ -4153,7 +4768,8 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 -- Result: {"planId", "state", "phase", "planned", "moved", "duplicate", "failed", "gone", "refused", "remaining",
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
---         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups"}.
+--         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
+--         "otherGroups"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
@@ -4162,6 +4778,7 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) FROM PUBLIC;
 --           "settled", "stillPending"}, for the messages of the canary.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
+--         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
 -- Errors: QN020 (no such plan).
 -- Example: SELECT queen.dlq_plan_status(plan_id) FROM queen.replay_plans;
 -- Tables: queen.replay_plan, queen.replay_item, queen.dead_letter_record, queen.cursor and others (read).
@@ -4208,7 +4825,8 @@ BEGIN
         'plannedBy', p.planned_by, 'plannedAt', p.planned_at, 'approvedBy', p.approved_by, 'approvedAt', p.approved_at,
         'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
-        'pausedGroups', coalesce(paused, '[]'));
+        'pausedGroups', coalesce(paused, '[]'),
+        'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END);
 END
 $$;
 
@@ -4265,6 +4883,29 @@ COMMENT ON FUNCTION queen.dlq_run(uuid) IS
 'Starts a replay plan, which first replays its canary.
 Example: SELECT queen.dlq_run(plan_id) FROM queen.replay_plans WHERE state = ''approved'';';
 REVOKE ALL ON FUNCTION queen.dlq_run(uuid) FROM PUBLIC;
+
+-- functions/replay/dlq_send_repair.sql
+
+-- Sends the corrected payload of a replay plan, with the plan's reason and destination. That completes the plan.
+--
+-- Arguments:
+--   plan_id  Id of a plan that was made with the argument repair.
+-- Result: The same as in queen.dlq_repair.
+-- Errors: QN020 (no such plan); QN021 (the plan has ended, is not for a repair, or has kept only the hash: use
+--         queen.dlq_repair then); QN022 (it needs an approval); QN023 (it has expired); QN024 (it was changed); QN027 (its
+--         dead letter is deleted, replayed or discarded); QN009, QN010 (a key is missing or invalid).
+-- Example: SELECT queen.dlq_send_repair(plan_id) FROM queen.replay_plans WHERE state = 'approved';
+-- Tables: Those of queen.dlq_repair.
+-- Locks: The plan, then the locks of queen.dlq_move_v1.
+CREATE FUNCTION queen.dlq_send_repair(plan_id uuid)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_dlq_send_repair';
+
+COMMENT ON FUNCTION queen.dlq_send_repair(uuid) IS
+'Sends the corrected payload of a replay plan, with the plan''s reason and destination. That completes the plan.
+Example: SELECT queen.dlq_send_repair(plan_id) FROM queen.replay_plans WHERE state = ''approved'';';
+REVOKE ALL ON FUNCTION queen.dlq_send_repair(uuid) FROM PUBLIC;
 
 -- functions/replay/dlq_widen.sql
 
@@ -4606,15 +5247,15 @@ BEGIN
     RETURN QUERY
     -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer run_timers'),
-        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once'),
-        (3, 'Look at queues and messages', 'status queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at rate'),
-        (4, 'Change queues and consumer groups', 'configure seek seek_preview pause_group resume_group set_subscription declare_jobs drop_consumer_group drop_queue'),
-        (5, 'Handle dead letters', 'dlq dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor dlq_ancestry'),
-        (6, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan run_replays'),
+        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer job_state schedule schedules unschedule run_schedule run_timers'),
+        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once report_worker'),
+        (3, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at rate'),
+        (4, 'Change queues and consumer groups', 'configure seek seek_preview pause_group resume_group set_subscription declare_jobs drop_consumer_group drop_queue run_now'),
+        (5, 'Handle dead letters', 'dlq dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor dlq_ancestry dlq_export'),
+        (6, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_repair dlq_send_repair run_replays'),
         (7, 'Trace the work on messages', 'record_trace traces traces_by_name trace_names delete_traces'),
         (8, 'Check and maintain', 'verify maintain run_maintenance maintenance compatibility current_tenant decode_segment help key_problems oldest_transaction set_compatibility'),
-        (9, 'For the console', 'find_names group_lag history message_groups message_life queue_status record_counts record_reveal tail_messages'),
+        (9, 'For the console', 'find_jobs find_names group_lag history message_groups message_life queue_status record_counts record_reveal tail_messages'),
         (10, 'For the sidecar', 'shorten_texts')),
     listed(n, title, place, name) AS (
         SELECT t.n, t.title, m.place, m.name FROM task t CROSS JOIN regexp_split_to_table(t.names, ' ') WITH ORDINALITY m(name, place)),
@@ -4653,13 +5294,13 @@ REVOKE ALL ON FUNCTION queen.help(text) FROM PUBLIC;
 
 -- functions/maintain/key_problems.sql
 
--- Returns why the encryption keys cannot be used, for example because the key file is malformed.
+-- Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
 --
 -- Result: One row with the kind invalid_keys and the cause, which never contains a key. No row if the keys are valid,
 --         or none are configured.
 -- Errors: None.
 -- Example: SELECT * FROM queen.key_problems();
--- Tables: None.
+-- Tables: queen.timer (read).
 -- Locks: None.
 CREATE FUNCTION queen.key_problems()
     RETURNS TABLE (kind text, problem text)
@@ -4667,7 +5308,7 @@ CREATE FUNCTION queen.key_problems()
     AS 'MODULE_PATHNAME', 'queen_key_problems';
 
 COMMENT ON FUNCTION queen.key_problems() IS
-'Returns why the encryption keys cannot be used, for example because the key file is malformed.
+'Returns why the encryption keys cannot be used, for example because the key file is malformed, or lacks the key of a schedule.
 Example: SELECT * FROM queen.key_problems();';
 REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 
@@ -4887,6 +5528,72 @@ COMMENT ON FUNCTION queen.dlq_record_json(uuid, boolean, int) IS
 Example: SELECT queen.dlq_record_json(id)::json ->> ''error'' FROM queen.dlq(''orders'');';
 REVOKE ALL ON FUNCTION queen.dlq_record_json(uuid, boolean, int) FROM PUBLIC;
 
+-- functions/console/find_jobs.sql
+
+-- Finds scheduled messages by id or timer key, schedules by name, and retries and dead letters by job type or error.
+--
+-- Arguments:
+--   search    A whole message id or timer key, or a part of the other texts, in which upper and lower case are the same.
+--   redacted  If true, take job types from payloads as queen.messages redacts them.
+-- Result: {"scheduled", "retrying", "schedules", "failures"}, each with at most 5 entries.
+--         - scheduled, retrying: as queen.job_json writes them. Only the 1000 retries that are due first are searched.
+--         - schedules: {"queue", "name"}.
+--         - failures: {"queue", "group", "fingerprint", "jobType", "error", "count"}. Only the newest error of the first 200
+--           rows of queen.dlq_failures is searched.
+-- Errors: None.
+-- Example: SELECT queen.find_jobs('timeout');
+-- Tables: Those of jobs and dlq_failures.
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.find_jobs(search text, redacted boolean DEFAULT false)
+    RETURNS json
+    LANGUAGE plpgsql VOLATILE SECURITY DEFINER COST 100000
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+DECLARE
+    me     constant uuid := queen.current_tenant();
+    needle constant text := nullif(lower(btrim(search)), '');
+    id     constant uuid := substring(needle FROM '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$');
+BEGIN
+    RETURN json_build_object(
+        'scheduled', (
+            -- Visit each queue with timers once, because the key is only a part of the index.
+            WITH RECURSIVE q(name) AS (
+                (SELECT t.queue FROM queen.timer t WHERE t.tenant = me ORDER BY t.queue LIMIT 1)
+                 UNION ALL
+                SELECT (SELECT t.queue FROM queen.timer t WHERE t.tenant = me AND t.queue > q.name ORDER BY t.queue LIMIT 1)
+                  FROM q WHERE q.name IS NOT NULL),
+            found(queue, timer_key) AS (
+                SELECT q.name AS queue, k.key COLLATE "C" FROM q CROSS JOIN (VALUES (search), (btrim(search))) k(key)
+                 WHERE q.name IS NOT NULL
+                 UNION
+                SELECT t.queue, t.timer_key FROM queen.timer t WHERE t.message_id = id AND t.tenant IS NOT DISTINCT FROM me)
+            SELECT coalesce(json_agg(j.job), '[]')
+              FROM (SELECT queen.job_json(j) AS job FROM found f CROSS JOIN queen.scheduled_job(f.queue, f.timer_key, redacted) j
+                     ORDER BY j.due_at LIMIT 5) j),
+        'retrying', (
+            SELECT coalesce(json_agg(queen.job_json(j)), '[]')
+              FROM queen.received_jobs('retrying', search => needle, max_rows => 5, redacted => redacted) j
+             WHERE needle IS NOT NULL AND EXISTS (SELECT FROM queen.failed_attempt)),
+        'schedules', (
+            SELECT coalesce(json_agg(s), '[]')
+              FROM (SELECT s.queue, s.name FROM queen.schedules s WHERE strpos(lower(s.name COLLATE "default"), needle) > 0
+                     ORDER BY s.name, s.queue LIMIT 5) s),
+        'failures', (
+            SELECT coalesce(json_agg(f), '[]')
+              FROM (SELECT f.queue, f.consumer_group AS "group", f.fingerprint, f.job AS "jobType", f.error,
+                           f.pending + f.approved AS count
+                      FROM queen.dlq_failures(max_rows => 200) f
+                     WHERE strpos(lower(concat_ws(chr(10), f.job, f.error)), needle) > 0 LIMIT 5) f));
+END
+$$;
+
+COMMENT ON FUNCTION queen.find_jobs(text, boolean) IS
+'Finds scheduled messages by id or timer key, schedules by name, and retries and dead letters by job type or error.
+Example: SELECT queen.find_jobs(''timeout'');';
+REVOKE ALL ON FUNCTION queen.find_jobs(text, boolean) FROM PUBLIC;
+
 -- functions/console/find_names.sql
 
 -- Finds queues, consumer groups and partitions whose names begin with a text.
@@ -4943,14 +5650,15 @@ REVOKE ALL ON FUNCTION queen.find_names(text, int) FROM PUBLIC;
 -- Result: One row for each consumer group, or one row with consumer_group NULL if the queue has none. distribution contains
 --         seven numbers of partitions that the group reads: those without unsettled messages, and those whose oldest unsettled
 --         message is younger than 1 second, 10 seconds, 1 minute, 10 minutes, 1 hour, and older. partition_ids are the
---         partitions in which the group is furthest behind, and then those that were written last.
+--         partitions in which the group is furthest behind, and then those that were written last. The last four
+--         columns are those of queen.depths.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (max_partitions or band is negative).
 -- Example: SELECT consumer_group, pending, distribution FROM queen.group_lag('orders');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor (read).
 -- Locks: None.
 CREATE FUNCTION queen.group_lag(queue text, prefix text DEFAULT NULL, max_partitions int DEFAULT 50, band int DEFAULT NULL)
     RETURNS TABLE (consumer_group text, pending bigint, processing bigint, oldest_unsettled_at timestamptz, distribution bigint[],
-                   partition_ids uuid[])
+                   partition_ids uuid[], due bigint, due_since timestamptz, reason text, workers int)
     LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 10
     AS 'MODULE_PATHNAME', 'queen_group_lag';
 
@@ -5268,9 +5976,10 @@ REVOKE ALL ON FUNCTION queen.message_life(uuid, bigint, boolean) FROM PUBLIC;
 --         - next: the value of after for the next page. null if there is none, or if sort is lag.
 --         - distribution: the group's partitions by lag, as in queen.group_lag.
 --         - partitions: {"partition", "partitionId", "waiting", "inProgress", "behindSeconds", "deadLetters",
---           "lastMessageAt"}.
+--           "lastMessageAt"}. deadLetters counts those of the group.
 --         - groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy",
---           "pausedAt", "pausedReason"}, those that are furthest behind first.
+--           "pausedAt", "pausedReason", "due", "dueSeconds", "reason", "workers"}, those that are furthest behind first.
+--           The last four are as in queen.status.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
 -- Example: SELECT queen.queue_status('orders') -> 'distribution';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
@@ -5329,12 +6038,14 @@ BEGIN
                               'deadLetters', d.n, 'lastMessageAt', p.last_write_at) ORDER BY p.ordinality), '[]')
                      FROM page p
                     CROSS JOIN LATERAL (SELECT count(*) AS n FROM queen.dead_letter_record r
-                                         WHERE r.partition_id = p.partition_id AND r.status IN ('pending', 'approved')) d),
+                                         WHERE r.partition_id = p.partition_id AND r.status IN ('pending', 'approved')
+                                           AND coalesce(r.consumer_group = (SELECT c.consumer_group FROM chosen c), true)) d),
                'groups', (
                    SELECT coalesce(json_agg(json_build_object(
                               'group', l.consumer_group, 'waiting', l.pending, 'inProgress', l.processing, 'behindSeconds', l.behind,
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
-                              'pausedReason', s.pause_reason,
+                              'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
+                              'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
                               'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
                                   SELECT e.actor FROM queen.dlq_event e
                                    WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name
@@ -5628,6 +6339,35 @@ COMMENT ON FUNCTION queen.due_json(text) IS
 'Returns in how many milliseconds a pop may find a message, for each [queue, consumer_group] or [queue, consumer_group, partition].
 Example: SELECT queen.due_json(''[["orders", "billing"], ["orders", "billing", "eu"]]'');';
 REVOKE ALL ON FUNCTION queen.due_json(text) FROM PUBLIC;
+
+-- functions/sidecar/job_json.sql
+
+-- Returns a row of queen.jobs in the format of the HTTP API.
+--
+-- Arguments:
+--   job  The row.
+-- Errors: None.
+-- Example: SELECT queen.job_json(j) FROM queen.jobs('running') j;
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.job_json(job queen.job_entry)
+    RETURNS json
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT json_build_object(
+               'state', $1.state, 'queue', $1.queue, 'group', $1.consumer_group, 'partition', $1.partition,
+               'partitionId', $1.partition_id, 'offset', $1."offset", 'messageId', $1.message_id,
+               'transactionId', $1.transaction_id, 'timerKey', $1.timer_key, 'jobType', $1.job_type, 'attempt', $1.attempt,
+               'error', $1.error, 'traceback', $1.traceback, 'failedAt', $1.failed_at, 'dueAt', $1.due_at,
+               'runningSince', $1.running_since, 'leaseExpiresAt', $1.lease_expires_at, 'worker', $1.worker,
+               'ordered', $1.is_ordered)
+$$;
+
+COMMENT ON FUNCTION queen.job_json(queen.job_entry) IS
+'Returns a row of queen.jobs in the format of the HTTP API.
+Example: SELECT queen.job_json(j) FROM queen.jobs(''running'') j;';
+REVOKE ALL ON FUNCTION queen.job_json(queen.job_entry) FROM PUBLIC;
 
 -- functions/sidecar/pop_json.sql
 
@@ -6071,6 +6811,36 @@ CREATE TRIGGER dlq_event_append_only BEFORE UPDATE OR DELETE OR TRUNCATE ON quee
     FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_event_refuse();
 ALTER TABLE queen.dlq_event ENABLE ALWAYS TRIGGER dlq_event_append_only;
 
+-- functions/internal/dlq_matches.sql
+
+-- Part of lists and exports: returns whether a listed dead letter passes the filters that have no index.
+--
+-- Arguments:
+--   listed  The dead letter as the caller sees it, so that a filter cannot find out hidden values.
+--   job     The job type, or NULL for any.
+--   error   A part of the error text, in any case, or NULL for any.
+--   path    A path whose first result in the payload is neither missing nor false nor null, or NULL for any payload.
+-- Example: SELECT queen.dlq_matches(d, NULL, 'timeout', '$.order == 1040') FROM queen.dlq_list() d;
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.dlq_matches(listed queen.dead_letter, job text, error text, path jsonpath)
+    RETURNS boolean
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT coalesce(($2 IS NULL OR $1.job = $2) AND ($3 IS NULL OR strpos(lower($1.error), lower($3)) > 0) AND CASE
+               WHEN $4 IS NULL THEN true
+               -- On a deeper payload, the path could exhaust the stack.
+               WHEN octet_length($1.payload_text) > 8000
+                AND jsonb_path_exists($1.payload, 'strict $.**{4000} ? (@.type() == "array" || @.type() == "object")') THEN false
+               ELSE jsonb_path_query_first($1.payload, $4, silent => true) NOT IN ('false', 'null') END, false)
+$$;
+
+COMMENT ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) IS
+'Part of lists and exports: returns whether a listed dead letter passes the filters that have no index.
+Example: SELECT queen.dlq_matches(d, NULL, ''timeout'', ''$.order == 1040'') FROM queen.dlq_list() d;';
+REVOKE ALL ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) FROM PUBLIC;
+
 -- functions/internal/dlq_overtaken.sql
 
 -- Part of other functions: returns dead letters whose group has already processed later messages of the same partition.
@@ -6143,6 +6913,33 @@ COMMENT ON FUNCTION queen.dlq_payload(bytea, boolean) IS
 Example: SELECT (queen.dlq_payload(payload, is_encrypted)).payload_json FROM queen.dead_letter_record;';
 REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 
+-- functions/internal/dlq_record_reveal.sql
+
+-- Part of dlq_export: records in the audit log that a person reads dead letters which viewers see redacted.
+--
+-- Arguments:
+--   ids  Ids of the dead letters. Each of their queues gets one event.
+-- Example: SELECT queen.dlq_record_reveal(ARRAY[id]) FROM queen.dlq('orders');
+-- Tables: queen.dead_letter_record (read); queen.dlq_event (written).
+-- Locks: None.
+CREATE FUNCTION queen.dlq_record_reveal(ids uuid[])
+    RETURNS void
+    LANGUAGE sql VOLATILE SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    INSERT INTO queen.dlq_event (tenant, actor, action, queue, detail)
+    SELECT r.tenant, queen.actor(), 'payload_revealed', r.queue,
+           jsonb_build_object('reason', 'export', 'records', count(*), 'firstFailedAt', min(r.failed_at), 'lastFailedAt', max(r.failed_at))
+      FROM queen.dead_letter_record r
+     WHERE r.id = ANY ($1) AND r.tenant = queen.current_tenant()
+     GROUP BY r.tenant, r.queue
+$$;
+
+COMMENT ON FUNCTION queen.dlq_record_reveal(uuid[]) IS
+'Part of dlq_export: records in the audit log that a person reads dead letters which viewers see redacted.
+Example: SELECT queen.dlq_record_reveal(ARRAY[id]) FROM queen.dlq(''orders'');';
+REVOKE ALL ON FUNCTION queen.dlq_record_reveal(uuid[]) FROM PUBLIC;
+
 -- functions/internal/dlq_select.sql
 
 -- Part of other functions: returns the pending dead letters that match a filter.
@@ -6153,6 +6950,7 @@ REVOKE ALL ON FUNCTION queen.dlq_payload(bytea, boolean) FROM PUBLIC;
 --                pending.
 --   filter       Pass a filter instead of ids to return the dead letters that match all keys. The keys are queue,
 --                consumerGroup, class, code, fingerprint, from and to (failed_at is at or after from, and before to),
+--                job, error (a part of its text, in any case),
 --                payload (a jsonpath whose first result is neither missing nor false nor null), and overtaken. The value
 --                no leaves out dead letters that queen.dlq_overtaken returns.
 --   max_records  Return at most this many records.
@@ -6185,17 +6983,21 @@ BEGIN
         RAISE EXCEPTION 'filter must be an object with at least one key' USING ERRCODE = '22023';
     END IF;
     SELECT k.key INTO bad FROM jsonb_each(filter) k
-     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'from', 'to', 'payload', 'overtaken')
+     WHERE k.key NOT IN ('queue', 'consumerGroup', 'class', 'code', 'fingerprint', 'job', 'error', 'from', 'to', 'payload', 'overtaken')
         OR jsonb_typeof(k.value) <> 'string';
     IF FOUND THEN
         RAISE EXCEPTION 'the key "%" of filter is unknown, or its value is not a string', left(bad, 64)
               USING ERRCODE = '22023',
-                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, from, to, payload and overtaken.';
+                    HINT = 'Allowed keys are queue, consumerGroup, class, code, fingerprint, job, error, from, to, payload and overtaken.';
     END IF;
     IF filter ->> 'overtaken' <> 'no' THEN
         RAISE EXCEPTION 'the only value of the key "overtaken" is "no"' USING ERRCODE = '22023';
     END IF;
-    path := (filter ->> 'payload')::jsonpath;
+    -- An empty variable of a script must not select everything.
+    IF filter ->> 'error' = '' THEN
+        RAISE EXCEPTION 'the key "error" of filter must not be empty' USING ERRCODE = '22023';
+    END IF;
+    path := queen.payload_filter(filter ->> 'payload');
     since := queen.read_time(filter ->> 'from', 'from');
     until := queen.read_time(filter ->> 'to', 'to');
     IF filter ?| ARRAY['from', 'to'] THEN
@@ -6225,6 +7027,8 @@ BEGIN
            AND (filter ->> 'class' IS NULL OR r.failure_class = filter ->> 'class')
            AND (filter ->> 'code' IS NULL OR r.error_code = filter ->> 'code')
            AND (filter ->> 'fingerprint' IS NULL OR r.fingerprint = filter ->> 'fingerprint')
+           AND (filter ->> 'job' IS NULL OR r.job = filter ->> 'job')
+           AND (filter ->> 'error' IS NULL OR strpos(lower(r.error), lower(filter ->> 'error')) > 0)
            AND (since IS NULL OR r.failed_at >= since)
            AND (until IS NULL OR r.failed_at < until)
            -- Check the payload last, because this is slow: it has to be decrypted and parsed.
@@ -6350,6 +7154,86 @@ COMMENT ON FUNCTION queen.hold_reason() IS
 Example: SELECT * FROM queen.hold_reason();';
 REVOKE ALL ON FUNCTION queen.hold_reason() FROM PUBLIC;
 
+-- functions/internal/job_type_of.sql
+
+-- Part of the lists of jobs: returns the job_type of a payload, unless it is redacted or no text.
+--
+-- Arguments:
+--   payload  The payload, as a viewer may see it.
+-- Example: SELECT queen.job_type_of('{"job_type": "send_email"}');
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.job_type_of(payload jsonb)
+    RETURNS text
+    LANGUAGE sql IMMUTABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$ SELECT nullif(left($1 ->> 'job_type', 255), '[REDACTED]') WHERE jsonb_typeof($1 -> 'job_type') = 'string' $$;
+
+COMMENT ON FUNCTION queen.job_type_of(jsonb) IS
+'Part of the lists of jobs: returns the job_type of a payload, unless it is redacted or no text.
+Example: SELECT queen.job_type_of(''{"job_type": "send_email"}'');';
+REVOKE ALL ON FUNCTION queen.job_type_of(jsonb) FROM PUBLIC;
+
+-- functions/internal/locate_message.sql
+
+-- Part of job: finds a stored message by its id.
+--
+-- Arguments:
+--   queue       Queue name.
+--   message_id  Id of the message.
+-- Result: One row, or none.
+-- Example: SELECT * FROM queen.locate_message('orders', gen_random_uuid());
+-- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id (read).
+-- Locks: None.
+CREATE FUNCTION queen.locate_message(queue text, message_id uuid)
+    RETURNS TABLE (partition_id uuid, at_offset bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_locate_message';
+
+COMMENT ON FUNCTION queen.locate_message(text, uuid) IS
+'Part of job: finds a stored message by its id.
+Example: SELECT * FROM queen.locate_message(''orders'', gen_random_uuid());';
+REVOKE ALL ON FUNCTION queen.locate_message(text, uuid) FROM PUBLIC;
+
+-- functions/internal/next_timers.sql
+
+-- Part of the lists of jobs: returns the keys of scheduled messages in the order of their times, from an index.
+--
+-- Arguments:
+--   of_queue  Only this queue.
+--   after     The page_cursor of a scheduled job, which the caller has checked.
+--   max_rows  Return this many rows, and further ones that were scheduled in the same microsecond as the last.
+-- Example: SELECT * FROM queen.next_timers('reminders', NULL, 10);
+-- Tables: queen.timer (read).
+-- Locks: None.
+CREATE FUNCTION queen.next_timers(of_queue text, after text, max_rows int)
+    RETURNS TABLE (queue text, timer_key text, due_at timestamptz, updated_at timestamptz, message_id uuid)
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET enable_sort = off
+    SET enable_incremental_sort = off
+    SET jit = off
+    AS $$
+DECLARE
+    part constant text[] := string_to_array(after, '.');
+BEGIN
+    RETURN QUERY EXECUTE format(
+        'SELECT t.queue COLLATE "default", t.timer_key COLLATE "default", t.due_at, t.updated_at, t.message_id
+           FROM queen.timer t
+          WHERE %s AND (t.due_at, t.updated_at) >= ($3, $4) AND ((t.due_at, t.updated_at) <> ($3, $4) OR t.message_id > $5)
+            AND t.cron IS NULL
+          ORDER BY t.due_at, t.updated_at FETCH FIRST ($6) ROWS WITH TIES',
+        CASE WHEN of_queue IS NULL THEN 't.tenant = $1' ELSE 't.tenant::text || t.queue = $1::text || $2' END)
+    USING queen.current_tenant(), of_queue, timestamptz 'epoch' + (coalesce(part[1], '0') || ' us')::interval,
+          timestamptz 'epoch' + (coalesce(part[2], '0') || ' us')::interval, part[3]::uuid, max_rows;
+END
+$$;
+
+COMMENT ON FUNCTION queen.next_timers(text, text, int) IS
+'Part of the lists of jobs: returns the keys of scheduled messages in the order of their times, from an index.
+Example: SELECT * FROM queen.next_timers(''reminders'', NULL, 10);';
+REVOKE ALL ON FUNCTION queen.next_timers(text, text, int) FROM PUBLIC;
+
 -- functions/internal/note_restore.sql
 
 -- Part of the extension's tables: records which of them a restore has loaded. A trigger function, not to be called.
@@ -6469,6 +7353,36 @@ COMMENT ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) IS
 Example: SELECT queen.offset_before(1, -1, 100, now());';
 REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) FROM PUBLIC;
 
+-- functions/internal/payload_filter.sql
+
+-- Part of other functions: reads the JSON path by which a filter selects payloads.
+--
+-- Arguments:
+--   path  The path as the user has written it.
+-- Errors: 42601 (the text is no JSON path).
+-- Example: SELECT queen.payload_filter('$.order == 1040');
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.payload_filter(path text)
+    RETURNS jsonpath
+    LANGUAGE plpgsql STABLE STRICT
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    RETURN path::jsonpath;
+EXCEPTION WHEN syntax_error THEN
+    -- The sidecar passes on no hints, so the advice is in the message.
+    RAISE EXCEPTION 'the payload filter must be a JSON path, in which a field begins with $. and a text has double quotes, '
+                    'such as $.order == 1040 or $.total > 100 && $.state == "paid"'
+          USING ERRCODE = SQLSTATE, DETAIL = SQLERRM;
+END
+$$;
+
+COMMENT ON FUNCTION queen.payload_filter(text) IS
+'Part of other functions: reads the JSON path by which a filter selects payloads.
+Example: SELECT queen.payload_filter(''$.order == 1040'');';
+REVOKE ALL ON FUNCTION queen.payload_filter(text) FROM PUBLIC;
+
 -- functions/internal/plain_name.sql
 
 -- Part of status: returns a name as a person reads it, so that names that look alike become equal.
@@ -6510,6 +7424,126 @@ COMMENT ON FUNCTION queen.read_time(text, text) IS
 'Part of other functions: reads a time that a person has typed, whatever DateStyle is.
 Example: SELECT queen.read_time(''2026-12-25 14:00 UTC+2'', ''from'');';
 REVOKE ALL ON FUNCTION queen.read_time(text, text) FROM PUBLIC;
+
+-- functions/internal/received_jobs.sql
+
+-- Part of the lists of jobs: describes messages that groups run or retry.
+--
+-- Arguments:
+--   of_state      running or retrying. NULL means both.
+--   of_queue      Only this queue.
+--   of_group      Only this consumer group.
+--   of_partition  Only this partition.
+--   at_offset     Only this offset.
+--   search        Only jobs among the first 1000 whose last failure has this text in its job or error.
+--   after         The page_cursor of such a job, which the caller has checked.
+--   max_rows      Return at most this many rows.
+--   redacted      If true, take the job type from the redacted payload.
+-- Example: SELECT * FROM queen.received_jobs('retrying', 'orders');
+-- Tables: Those of depths and messages_at; queen.failed_attempt, queen.worker_report (read).
+-- Locks: None.
+CREATE FUNCTION queen.received_jobs(
+    of_state text DEFAULT NULL,
+    of_queue text DEFAULT NULL,
+    of_group text DEFAULT NULL,
+    of_partition uuid DEFAULT NULL,
+    at_offset bigint DEFAULT NULL,
+    search text DEFAULT NULL,
+    after text DEFAULT NULL,
+    max_rows int DEFAULT 1000,
+    redacted boolean DEFAULT false
+)
+    RETURNS SETOF queen.job_entry
+    LANGUAGE plpgsql STABLE ROWS 100
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+#variable_conflict use_column
+DECLARE
+    -- A page_cursor is the key of a range (time, partition id and gid), then an offset of 19 digits.
+    after_key    constant text := coalesce(left(after, -20), '');
+    after_offset constant bigint := right(after, 19);
+    wanted       constant int := CASE WHEN search IS NULL THEN max_rows ELSE 1000 END;
+BEGIN
+    RETURN QUERY
+    WITH keyed AS (
+        SELECT r.*, concat_ws('.', queen.time_key(coalesce(r.running_since, r.due_at)), r.partition_id,
+                              lpad(r.gid::text, 19, '0')) COLLATE "C" AS key
+          FROM queen.received_ranges(of_queue, of_group, of_partition) r
+         WHERE coalesce((of_state = 'running') = (r.running_since IS NOT NULL), true)
+           AND coalesce($5 BETWEEN r.first_offset AND r.last_offset, true)
+        OFFSET 0),
+    rest AS (
+        SELECT k.*, greatest(k.first_offset, $5, CASE WHEN k.key = after_key THEN after_offset + 1 END) AS start,
+               least(k.last_offset, $5) AS stop
+          FROM keyed k WHERE k.key > after_key OR k.key = after_key AND k.last_offset > after_offset
+         ORDER BY k.key, k.first_offset LIMIT wanted),
+    single AS (
+        SELECT r.*, o.n
+          FROM (SELECT w.*, (sum(w.stop - w.start + 1) OVER (ORDER BY w.key, w.start) - wanted)::bigint AS excess FROM rest w) r
+         CROSS JOIN generate_series(r.start, r.stop - greatest(r.excess, 0)) o(n)),
+    page AS MATERIALIZED (
+        SELECT s.*, f.job, f.error, f.traceback, f.failed_at
+          FROM single s
+          LEFT JOIN LATERAL (
+               SELECT * FROM queen.failed_attempt f
+                WHERE (f.gid, f.pid, f.at_offset, f.failures) = (s.gid, s.pid, s.n, s.failures) AND f.failed_at >= s.failing_since
+                ORDER BY f.failed_at DESC LIMIT 1) f ON true
+         WHERE search IS NULL OR strpos(lower(concat_ws(chr(10), f.job, f.error)), lower(search)) > 0
+         ORDER BY s.key, s.n LIMIT max_rows),
+    message AS MATERIALIZED (
+        SELECT m.queue, m.partition, m.partition_id, m."offset", m.message_id, m.transaction_id,
+               queen.job_type_of(m.payload) AS job_type
+          FROM (SELECT array_agg(a.partition_id) AS ids, array_agg(a.n) AS offsets
+                  FROM (SELECT DISTINCT p.partition_id, p.n FROM page p) a HAVING count(*) > 0) a
+         CROSS JOIN queen.messages_at(a.ids, a.offsets, redacted) m),
+    holder AS MATERIALIZED (
+        SELECT DISTINCT ON (l.id) l.id, w.name COLLATE "default" AS name
+          FROM queen.worker_report w CROSS JOIN string_to_table(w.leases, ',') l(id)
+         WHERE w.tenant = queen.current_tenant() AND of_state IS DISTINCT FROM 'retrying'
+           AND l.id IN (SELECT p.lease_id::text FROM page p WHERE p.running_since IS NOT NULL)
+         ORDER BY l.id, w.seen_at DESC)
+    SELECT CASE WHEN p.running_since IS NULL THEN 'retrying' ELSE 'running' END, m.queue, p.consumer_group, m.partition,
+           p.partition_id, p.n, m.message_id, m.transaction_id, NULL, coalesce(p.job, m.job_type), p.attempts, p.error,
+           p.traceback, p.failed_at, CASE WHEN p.running_since IS NULL THEN p.due_at END, p.running_since,
+           CASE WHEN p.running_since IS NOT NULL THEN p.due_at END, h.name, p.is_ordered,
+           (p.key || '.' || lpad(p.n::text, 19, '0')) COLLATE "default"
+      FROM page p
+      JOIN message m ON m.partition_id = p.partition_id AND m."offset" = p.n
+      LEFT JOIN holder h ON h.id = p.lease_id::text
+     ORDER BY p.key, p.n;
+END
+$$;
+
+COMMENT ON FUNCTION queen.received_jobs(text, text, text, uuid, bigint, text, text, int, boolean) IS
+'Part of the lists of jobs: describes messages that groups run or retry.
+Example: SELECT * FROM queen.received_jobs(''retrying'', ''orders'');';
+REVOKE ALL ON FUNCTION queen.received_jobs(text, text, text, uuid, bigint, text, text, int, boolean) FROM PUBLIC;
+
+-- functions/internal/received_ranges.sql
+
+-- Part of the lists of jobs: returns the offsets that groups run or retry, in ordered and parallel partitions.
+--
+-- Arguments:
+--   of_queue      Only this queue.
+--   of_group      Only this consumer group.
+--   of_partition  Only this partition.
+-- Result: One row for neighbouring messages with the same state. They are running if running_since is not NULL, and
+--         due_at is then the end of their lease.
+-- Example: SELECT * FROM queen.received_ranges('orders', NULL, NULL);
+-- Tables: Those of depths.
+-- Locks: None.
+CREATE FUNCTION queen.received_ranges(of_queue text, of_group text, of_partition uuid)
+    RETURNS TABLE (consumer_group text, partition_id uuid, gid bigint, pid bigint, first_offset bigint, last_offset bigint,
+                   attempts int, failures int, failing_since timestamptz, due_at timestamptz, lease_id uuid,
+                   running_since timestamptz, is_ordered boolean)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100000 ROWS 1000
+    AS 'MODULE_PATHNAME', 'queen_received_ranges';
+
+COMMENT ON FUNCTION queen.received_ranges(text, text, uuid) IS
+'Part of the lists of jobs: returns the offsets that groups run or retry, in ordered and parallel partitions.
+Example: SELECT * FROM queen.received_ranges(''orders'', NULL, NULL);';
+REVOKE ALL ON FUNCTION queen.received_ranges(text, text, uuid) FROM PUBLIC;
 
 -- functions/internal/refuse_truncate.sql
 
@@ -6707,6 +7741,118 @@ REVOKE ALL ON FUNCTION queen.replay_failed_again() FROM PUBLIC;
 CREATE TRIGGER replay_failed_again_delete AFTER DELETE ON queen.dead_letter_record
     REFERENCING OLD TABLE AS before
     FOR EACH STATEMENT EXECUTE FUNCTION queen.replay_failed_again();
+
+-- functions/internal/replay_other_groups.sql
+
+-- Part of other functions: returns the groups that get a message of a replay plan, although it is another group's dead letter.
+--
+-- Arguments:
+--   of_tenant  Tenant of the plan.
+--   sources    The column sources of the plan.
+--   to_queue   Destination queue of the plan, or NULL.
+-- Result: {"count", "sample"}, with the first 20 as {"queue", "consumerGroup"}. NULL if sources is NULL.
+-- Example: SELECT queen.replay_other_groups(tenant, sources, to_queue) FROM queen.replay_plan;
+-- Tables: queen.queue, queen.subscription (read).
+-- Locks: None.
+CREATE FUNCTION queen.replay_other_groups(of_tenant uuid, sources jsonb, to_queue text)
+    RETURNS jsonb
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    WITH other AS (
+        SELECT q.name AS queue, s.name, row_number() OVER (ORDER BY q.name, s.name) AS n
+          FROM (SELECT coalesce($3, f.queue) AS queue, array_agg(DISTINCT f."consumerGroup") AS failed
+                  FROM jsonb_to_recordset($2) f (queue text, "consumerGroup" text) GROUP BY 1) d
+          JOIN queen.queue q ON q.tenant = $1 AND q.name = d.queue
+          JOIN queen.subscription s ON s.qid = q.qid AND s.name <> ANY (d.failed))
+    SELECT jsonb_build_object('count', count(*), 'sample', coalesce(
+               jsonb_agg(jsonb_build_object('queue', o.queue, 'consumerGroup', o.name) ORDER BY o.n) FILTER (WHERE o.n <= 20), '[]'))
+      FROM other o
+    HAVING $2 IS NOT NULL
+$$;
+
+COMMENT ON FUNCTION queen.replay_other_groups(uuid, jsonb, text) IS
+'Part of other functions: returns the groups that get a message of a replay plan, although it is another group''s dead letter.
+Example: SELECT queen.replay_other_groups(tenant, sources, to_queue) FROM queen.replay_plan;';
+REVOKE ALL ON FUNCTION queen.replay_other_groups(uuid, jsonb, text) FROM PUBLIC;
+
+-- functions/internal/scheduled_job.sql
+
+-- Part of the lists of jobs: describes one scheduled message.
+--
+-- Arguments:
+--   queue      Queue name.
+--   timer_key  Key of its timer.
+--   redacted   If true, take the job type from the redacted payload.
+-- Result: One row, or none.
+-- Example: SELECT * FROM queen.scheduled_job('reminders', 'invoice-7', false);
+-- Tables: queen.timer, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.scheduled_job(queue text, timer_key text, redacted boolean)
+    RETURNS SETOF queen.job_entry
+    LANGUAGE plpgsql STABLE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET jit = off
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT 'scheduled', $1, NULL, t.partition COLLATE "default", NULL::uuid, NULL::bigint, t.message_id,
+           coalesce(t.transaction_id, t.message_id::text), $2, queen.job_type_of((queen.timer($1, $2, $3)).payload), 0,
+           t.last_error, NULL, NULL::timestamptz, t.due_at, NULL::timestamptz, NULL::timestamptz, NULL, false,
+           concat_ws('.', queen.time_key(t.due_at), queen.time_key(t.updated_at), t.message_id)
+      FROM queen.timer t
+     WHERE (t.tenant, t.queue, t.timer_key) = (queen.current_tenant(), $1, $2) AND t.cron IS NULL;
+END
+$$;
+
+COMMENT ON FUNCTION queen.scheduled_job(text, text, boolean) IS
+'Part of the lists of jobs: describes one scheduled message.
+Example: SELECT * FROM queen.scheduled_job(''reminders'', ''invoice-7'', false);';
+REVOKE ALL ON FUNCTION queen.scheduled_job(text, text, boolean) FROM PUBLIC;
+
+-- functions/internal/seal_repair.sql
+
+-- Part of dlq_plan: checks a corrected payload, and returns it as its plan stores it.
+--
+-- Arguments:
+--   dlq_id    Id of the dead letter.
+--   repair    The corrected payload.
+--   to_queue  Destination queue of the plan, or NULL.
+-- Result: The stored bytes, and whether they are encrypted. Both are NULL if there is no such dead letter, or if the
+--         payload must be encrypted and no key can be used.
+-- Errors: QN002 (the payload contains `[REDACTED]`); QN003 (payload too large).
+-- Example: SELECT (queen.seal_repair(id, '1', NULL)).is_encrypted FROM queen.dead_letter_record;
+-- Tables: queen.dead_letter_record, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.seal_repair(dlq_id uuid, repair json, to_queue text, OUT payload bytea, OUT is_encrypted boolean)
+    LANGUAGE c STABLE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_seal_repair';
+
+COMMENT ON FUNCTION queen.seal_repair(uuid, json, text) IS
+'Part of dlq_plan: checks a corrected payload, and returns it as its plan stores it.
+Example: SELECT (queen.seal_repair(id, ''1'', NULL)).is_encrypted FROM queen.dead_letter_record;';
+REVOKE ALL ON FUNCTION queen.seal_repair(uuid, json, text) FROM PUBLIC;
+
+-- functions/internal/time_key.sql
+
+-- Part of the lists of jobs: writes a time as 19 digits of microseconds since 1970, which sort as a text.
+--
+-- Arguments:
+--   at  The time.
+-- Example: SELECT queen.time_key(now());
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.time_key(at timestamptz)
+    RETURNS text
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$ SELECT lpad(floor(extract(epoch FROM $1) * 1000000)::text, 19, '0') $$;
+
+COMMENT ON FUNCTION queen.time_key(timestamptz) IS
+'Part of the lists of jobs: writes a time as 19 digits of microseconds since 1970, which sort as a text.
+Example: SELECT queen.time_key(now());';
+REVOKE ALL ON FUNCTION queen.time_key(timestamptz) FROM PUBLIC;
 
 -- functions/internal/verify_tables.sql
 
@@ -7234,7 +8380,7 @@ SELECT t.queue,
        t.created_at,
        t.updated_at
   FROM queen.timer t
- WHERE t.tenant = (SELECT queen.current_tenant());
+ WHERE t.tenant = (SELECT queen.current_tenant()) AND t.cron IS NULL;
 COMMENT ON VIEW queen.timers IS 'Messages of the current tenant that are scheduled for later. The function timer returns their payload.';
 COMMENT ON COLUMN queen.timers.queue IS 'Queue name. The queue may not exist yet.';
 COMMENT ON COLUMN queen.timers.timer_key IS 'Key to cancel or replace the message. The message id if the producer has chosen no key.';
@@ -7245,6 +8391,65 @@ COMMENT ON COLUMN queen.timers.transaction_id IS 'Transaction id that the messag
 COMMENT ON COLUMN queen.timers.last_error IS 'Why the last attempt to store the message failed. queen tries again every few seconds. NULL if no attempt has failed.';
 COMMENT ON COLUMN queen.timers.created_at IS 'When a message was first scheduled with this key.';
 COMMENT ON COLUMN queen.timers.updated_at IS 'When the message was last replaced.';
+
+CREATE VIEW queen.schedules WITH (security_barrier) AS
+SELECT t.queue,
+       substr(t.timer_key, 2) AS name,
+       t.cron,
+       t.time_zone,
+       t.partition,
+       CASE WHEN NOT t.is_encrypted THEN left(jsonb_path_query_first(t.payload::jsonb, 'strict $.job_type ? (@.type() == "string")',
+                                                                     silent => true) #>> '{}', 200) END AS job_type,
+       t.next_run_at,
+       t.last_run_at,
+       t.last_message_id,
+       t.runs_left,
+       t.last_error,
+       t.created_at,
+       t.updated_at
+  -- OFFSET 0 and the range, which counts as narrow without statistics, keep the planner from reading all timers.
+  FROM (SELECT * FROM queen.timer t WHERE t.cron IS NOT NULL AND t.next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t
+ WHERE t.tenant = (SELECT queen.current_tenant()) AND t.runs_left IS DISTINCT FROM 0;
+COMMENT ON VIEW queen.schedules IS 'Schedules of the current tenant, with their last and next run, but without payloads.';
+COMMENT ON COLUMN queen.schedules.queue IS 'Queue name. The queue may not exist yet.';
+COMMENT ON COLUMN queen.schedules.name IS 'Name of the schedule in its queue.';
+COMMENT ON COLUMN queen.schedules.cron IS 'The cron expression, without the time zone.';
+COMMENT ON COLUMN queen.schedules.time_zone IS 'Time zone of the expression.';
+COMMENT ON COLUMN queen.schedules.partition IS 'Partition name.';
+COMMENT ON COLUMN queen.schedules.job_type IS 'The text in the field job_type of the payload. NULL if there is none, or the payload is encrypted.';
+COMMENT ON COLUMN queen.schedules.next_run_at IS 'When the next message will be stored. If this time has passed, see last_error.';
+COMMENT ON COLUMN queen.schedules.last_run_at IS 'When the last message was stored. NULL before the first run.';
+COMMENT ON COLUMN queen.schedules.last_message_id IS 'Id of that message, for job_state.';
+COMMENT ON COLUMN queen.schedules.runs_left IS 'After how many runs the schedule ends, unless it is declared again. NULL means never.';
+COMMENT ON COLUMN queen.schedules.last_error IS 'Why the due run is not stored yet. queen tries again every few seconds. NULL if no attempt has failed.';
+COMMENT ON COLUMN queen.schedules.created_at IS 'When the schedule was created.';
+COMMENT ON COLUMN queen.schedules.updated_at IS 'When its expression or message last changed.';
+
+CREATE VIEW queen.workers WITH (security_barrier) AS
+SELECT DISTINCT ON (w.name, w.consumer_group)
+       w.name,
+       w.consumer_group,
+       string_to_array(w.queues, chr(10)) AS queues,
+       w.library,
+       w.concurrency,
+       w.running,
+       w.started_at,
+       w.seen_at AS last_seen_at,
+       CASE WHEN w.is_stopped THEN 'stopped'
+            WHEN w.seen_at > clock_timestamp() - interval '30 seconds' THEN 'alive' ELSE 'silent' END AS state
+  FROM queen.worker_report w
+ WHERE w.tenant = (SELECT queen.current_tenant()) AND w.seen_at > (SELECT clock_timestamp() - interval '1 hour')
+ ORDER BY w.name, w.consumer_group, w.seen_at DESC;
+COMMENT ON VIEW queen.workers IS 'Workers of the current tenant that have called report_worker in the last hour. Other consumers are not listed.';
+COMMENT ON COLUMN queen.workers.name IS 'Name of the worker. The libraries use its host and process id.';
+COMMENT ON COLUMN queen.workers.consumer_group IS 'Its consumer group.';
+COMMENT ON COLUMN queen.workers.queues IS 'The queues that it reads.';
+COMMENT ON COLUMN queen.workers.library IS 'Name and version of its library, or NULL.';
+COMMENT ON COLUMN queen.workers.concurrency IS 'How many jobs it can run at once, or NULL.';
+COMMENT ON COLUMN queen.workers.running IS 'Number of its leases at its last report.';
+COMMENT ON COLUMN queen.workers.started_at IS 'Since when it has reported without a stop or a silence.';
+COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
+COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
 SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
@@ -7300,15 +8505,19 @@ $rights$;
 
 GRANT USAGE ON SCHEMA queen
    TO queen_producer, queen_consumer, queen_viewer, queen_operator, queen_admin, queen_sidecar;
-GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator;
+GRANT EXECUTE ON FUNCTION queen.cancel(text, uuid, text) TO queen_producer, queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel_timer(text, text, text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.run_schedule(text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.schedule(text, text, text, jsonb, text, jsonb, integer) TO queen_producer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.timer(text, text, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.transaction(json) TO queen_producer, queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.unschedule(text, text) TO queen_producer, queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
@@ -7320,10 +8529,14 @@ GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depths() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_messages(text, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.job(text, uuid, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.job_counts(text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.jobs(text, text, text, text, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.message(uuid, text, boolean, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.messages(text, text, timestamptz, timestamptz, text, int, int, boolean, int, uuid[], boolean, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.messages_at(uuid[], bigint[], boolean, int, boolean, int) TO queen_viewer, queen_sidecar;
@@ -7338,6 +8551,7 @@ GRANT EXECUTE ON FUNCTION queen.drop_consumer_group(text, text, boolean) TO quee
 GRANT EXECUTE ON FUNCTION queen.drop_queue(text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pause_group(text, text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.resume_group(text, text) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.run_now(text, uuid, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.seek(text, text, boolean, timestamptz, text) TO queen_admin, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.seek_preview(text, text, boolean, timestamptz, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.set_subscription(text, timestamptz) TO queen_admin, queen_sidecar;
@@ -7349,6 +8563,7 @@ GRANT EXECUTE ON FUNCTION queen.dlq_delete(uuid, text) TO queen_operator, queen_
 GRANT EXECUTE ON FUNCTION queen.dlq_delete_row(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, boolean, bigint, text, text) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_failures(text, text, text, text, text, text, timestamptz, timestamptz, text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_list(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_move_v1(uuid, text, text) TO queen_operator, queen_sidecar;
@@ -7362,9 +8577,11 @@ GRANT EXECUTE ON FUNCTION queen.dlq_effect(uuid[], jsonb) TO queen_operator, que
 GRANT EXECUTE ON FUNCTION queen.dlq_pause_plan(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan(text, text, uuid[], jsonb, text, text, numeric, int, boolean, interval, int, boolean, json) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_records(uuid, text, int, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_plan_repair(uuid, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_plan_status(uuid) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_resume_plan(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_run(uuid) TO queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_send_repair(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_widen(uuid) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_replays(int, boolean, jsonb) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.delete_traces(interval) TO queen_admin;
@@ -7384,6 +8601,7 @@ GRANT EXECUTE ON FUNCTION queen.set_compatibility(text) TO queen_admin;
 GRANT EXECUTE ON FUNCTION queen.verify(text) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.dlq_list_json(text, text, text, text, text, text, timestamptz, timestamptz, text, int, boolean, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_record_json(uuid, boolean, int) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.find_jobs(text, boolean) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.find_names(text, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.group_lag(text, text, int, int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.history(text, text, timestamptz, timestamptz) TO queen_viewer, queen_sidecar;
@@ -7397,6 +8615,7 @@ GRANT EXECUTE ON FUNCTION queen.ack_batch_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_many_json(text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure_json(text, text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.due_json(text) TO queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.job_json(queen.job_entry) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_json(text, text, int, text, int, int, boolean, text, text, boolean, int) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.pop_matching_json(text, text, text, int, int, int, boolean, text, text, boolean, int)
    TO queen_sidecar;
@@ -7407,8 +8626,11 @@ GRANT EXECUTE ON FUNCTION queen.timers_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.transaction_json(text, text) TO queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_changes(text, int, text) TO queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.depth(bigint, bigint) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_matches(queen.dead_letter, text, text, jsonpath) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.dlq_record_reveal(uuid[]) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.dlq_selected(uuid[], jsonb, int) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.payload_filter(text) TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.queues TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.partitions TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.consumer_groups TO queen_viewer, queen_sidecar;
@@ -7417,4 +8639,6 @@ GRANT SELECT ON queen.dlq_depth TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.dlq_partitions TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.replay_plans TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.timers TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.schedules TO queen_viewer, queen_sidecar;
+GRANT SELECT ON queen.workers TO queen_viewer, queen_sidecar;
 GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;

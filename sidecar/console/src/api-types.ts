@@ -104,6 +104,21 @@ export interface Api {
         getMessage: {
             redacted?: unknown
         }
+        exportDeadLetters: {
+            queue?: unknown
+            consumerGroup?: unknown
+            class?: unknown
+            code?: unknown
+            fingerprint?: unknown
+            status?: unknown
+            from?: unknown
+            to?: unknown
+            job?: unknown
+            error?: unknown
+            payload?: unknown
+            endLine?: unknown
+            redacted?: unknown
+        }
         listDeadLetters: {
             queue?: unknown
             consumerGroup?: unknown
@@ -124,6 +139,8 @@ export interface Api {
             status?: unknown
             from?: unknown
             to?: unknown
+            job?: unknown
+            error?: unknown
             payload?: unknown
             after?: unknown
             limit?: unknown
@@ -177,6 +194,28 @@ export interface Api {
         deleteGroupOfQueue: {
             deleteMetadata?: unknown
         }
+        listJobs: {
+            state?: unknown
+            queue?: unknown
+            group?: unknown
+            after?: unknown
+            limit?: unknown
+            redacted?: unknown
+        }
+        countJobs: {
+            queue?: unknown
+            group?: unknown
+        }
+        findJobs: {
+            text?: unknown
+            redacted?: unknown
+        }
+        getJob: {
+            redacted?: unknown
+        }
+        listWorkers: {
+            queue?: unknown
+        }
         popQueue: {
             batch?: unknown
             partitions?: unknown
@@ -215,6 +254,9 @@ export interface Api {
             subscriptionFrom?: unknown
             conflation?: unknown
         }
+        getReplayPlanRepair: {
+            redacted?: unknown
+        }
         getQueue: {
             limit?: unknown
             after?: unknown
@@ -243,6 +285,12 @@ export interface Api {
             state?: unknown
             after?: unknown
             limit?: unknown
+        }
+        listSchedules: {
+            queue?: unknown
+        }
+        getJobState: {
+            consumerGroup?: unknown
         }
         getStatus: {
             from?: unknown
@@ -324,6 +372,8 @@ export interface Api {
                 fingerprint?: string
                 from?: string
                 to?: string
+                job?: string
+                error?: string
                 payload?: string
             } | null
             dryRun?: boolean | null
@@ -358,6 +408,8 @@ export interface Api {
                   timestamp?: string | null
                   dryRun?: boolean | null
               }
+        runJobNow: JobGroup
+        cancelJob: JobGroup
         push: {
             /**
              * @maxItems 100000
@@ -385,6 +437,8 @@ export interface Api {
                 from?: string
                 to?: string
                 payloadText?: string | null
+                job?: string
+                error?: string
                 payload?: string
                 overtaken?: "no"
             } | null
@@ -406,6 +460,13 @@ export interface Api {
         }
         cancelReplayPlan: {
             note?: string | null
+        }
+        declareSchedule: {
+            cron: string
+            payload: unknown
+            partition?: string
+            headers?: Headers
+            runs?: number | null
         }
         refreshStats: unknown
         setMaintenance: {
@@ -723,18 +784,7 @@ export interface Api {
             events: DeadLetterEvent[]
             ancestry: Ancestor[]
         }
-        repairDeadLetter: {
-            result: "repaired"
-            dlqId: string
-            queue: string
-            partition: string
-            messageId: string
-            transactionId: string
-            consumerGroup: string
-            offset: number
-            originalTransactionId: string
-            partitionId: string
-        }
+        repairDeadLetter: Repaired
         discardDeadLetters: {
             discarded?: number
             matching?: number
@@ -766,6 +816,42 @@ export interface Api {
         }
         seek: Sought | SeekPreview
         seekPartition: Sought | SeekPreview
+        listJobs: {
+            jobs: Job[]
+            next: string | null
+        }
+        countJobs: {
+            scheduled: number
+            running: number
+            retrying: number
+            countedUpTo: number
+        }
+        findJobs: {
+            scheduled: Job[]
+            retrying: Job[]
+            schedules: {
+                queue: string
+                name: string
+            }[]
+            failures: {
+                queue: string
+                group: string
+                fingerprint: string
+                jobType: string | null
+                error: string | null
+                count: number
+            }[]
+        }
+        getJob: JobDetail
+        runJobNow: {
+            result: "due" | "waiting" | "running" | "done" | "unknown"
+        }
+        cancelJob: {
+            result: "cancelled" | "running" | "done" | "unknown"
+        }
+        listWorkers: {
+            workers: JobWorker[]
+        }
         push: PushResult[]
         popQueue: Popped
         popPartition: Popped
@@ -778,6 +864,14 @@ export interface Api {
         ackBatch: AckResult[]
         extendLease: LeaseExtended
         transaction: TransactionResult
+        getReplayPlanRepair: {
+            dlqId: string | null
+            original: string | null
+            repaired: string | null
+            difference: string | null
+            isRedacted: boolean
+        }
+        sendReplayPlanRepair: Repaired
         configure: Configured
         listQueues: {
             queues: QueueEntry[]
@@ -824,6 +918,22 @@ export interface Api {
         pauseReplayPlan: ReplayPlan
         resumeReplayPlan: ReplayPlan
         cancelReplayPlan: ReplayPlan
+        listSchedules: {
+            schedules: Schedule[]
+        }
+        declareSchedule: {
+            status: "created" | "changed" | "unchanged"
+            nextRunAt: string
+        }
+        removeSchedule: {
+            removed: boolean
+        }
+        runSchedule: {
+            messageId: string
+        }
+        getJobState: {
+            state: "scheduled" | "waiting" | "running" | "done" | "dead" | "unknown"
+        }
         statusNow: LiveStatus
         health: Health
         ping: {
@@ -1037,6 +1147,9 @@ export interface Api {
         }
     }
 }
+export interface JobGroup {
+    group?: string | null
+}
 export interface PushItem {
     queue: string
     partition?: string | null
@@ -1174,6 +1287,8 @@ export interface Options {
     parallel?: "none" | "default" | "all" | null
     concurrency?: number | null
     partitionConcurrency?: number | null
+    rateLimit?: number | null
+    ratePeriodSeconds?: number | null
 }
 export interface Range {
     from: string
@@ -1494,6 +1609,8 @@ export interface EffectiveOptions {
     parallel: string
     concurrency: number
     partitionConcurrency: number
+    rateLimit?: number
+    ratePeriodSeconds?: number
     deadLetterEffect: string
 }
 export interface Replayed {
@@ -1657,6 +1774,18 @@ export interface Ancestor {
     planId: string | null
     at: string | null
 }
+export interface Repaired {
+    result: "repaired"
+    dlqId: string
+    queue: string
+    partition: string
+    messageId: string
+    transactionId: string
+    consumerGroup: string
+    offset: number
+    originalTransactionId: string
+    partitionId: string
+}
 export interface TimeSpan {
     from: string | null
     to: string | null
@@ -1728,6 +1857,53 @@ export interface SeekPreview {
     again: number
     skipped: number
     understoodAs?: string
+}
+export interface Job {
+    state: "scheduled" | "running" | "retrying"
+    queue: string
+    group: string | null
+    partition: string
+    partitionId: string | null
+    offset: number | null
+    messageId: string
+    transactionId: string
+    timerKey: string | null
+    jobType: string | null
+    attempt: number
+    error: string | null
+    traceback: string | null
+    failedAt: string | null
+    dueAt: string | null
+    runningSince: string | null
+    leaseExpiresAt: string | null
+    worker: string | null
+    ordered: boolean
+}
+export interface JobDetail {
+    queue: string
+    partition: string
+    partitionId: string | null
+    offset: number | null
+    messageId: string
+    transactionId: string
+    jobType: string | null
+    payloadText: string
+    payloadBytes: number
+    headers: Headers
+    redacted: boolean
+    encrypted: boolean
+    jobs: Job[]
+}
+export interface JobWorker {
+    name: string
+    group: string
+    queues: string[]
+    library: string | null
+    concurrency: number | null
+    running: number
+    startedAt: string
+    lastSeenAt: string
+    state: "alive" | "silent" | "stopped"
 }
 export interface Popped {
     success?: boolean
@@ -1924,6 +2100,10 @@ export interface QueueStatus {
         pausedAt: string | null
         pausedReason: string | null
         deadLetters: number
+        due: number
+        dueSeconds: number
+        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
+        workers: number
     }[]
     options: EffectiveOptions
 }
@@ -2003,12 +2183,15 @@ export interface PlanSelection {
     fingerprint?: string | null
     from?: string | null
     to?: string | null
+    job?: string | null
+    error?: string | null
     payload?: string | null
     overtaken?: string | null
 }
 export interface PlannedReplay {
     planId: string | null
     planned: number
+    otherGroups: OtherGroups
     heldElsewhere: number
     queues: {
         queue: string
@@ -2058,6 +2241,16 @@ export interface PlannedReplay {
     }
     timeSpan?: TimeSpan
 }
+export interface OtherGroups {
+    count: number
+    /**
+     * @maxItems 20
+     */
+    sample: {
+        queue: string
+        consumerGroup: string
+    }[]
+}
 export interface ReplayPlan {
     planId: string
     state: "planned" | "approved" | "running" | "paused" | "canary_done" | "done" | "cancelled" | "expired"
@@ -2103,6 +2296,7 @@ export interface ReplayPlan {
         state: string
         error: string | null
     }[]
+    otherGroups: OtherGroups | null
     pausedGroups: {
         queue: string
         consumerGroup: string
@@ -2128,6 +2322,21 @@ export interface ReplayRecord {
     toOffset: number | null
     now: "waiting" | "in_progress" | "processed" | "failed_again" | "unknown" | null
     failedAgainAs: string | null
+}
+export interface Schedule {
+    queue: string
+    name: string
+    cron: string
+    timeZone: string
+    partition: string
+    jobType: string | null
+    nextRunAt: string
+    lastRunAt: string | null
+    lastMessageId: string | null
+    runsLeft: number | null
+    lastError: string | null
+    createdAt: string
+    updatedAt: string
 }
 export interface LiveStatus {
     at: string
@@ -2172,6 +2381,7 @@ export interface LiveStatus {
         since?: string | null
         text?: string | null
         by?: string | null
+        reason?: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
         planId?: string
         expiresAt?: string
         perMinute?: number
@@ -2198,6 +2408,10 @@ export interface LiveStatus {
         inPerSecond: number | null
         outPerSecond: number | null
         paused: boolean
+        due: number
+        dueSeconds: number
+        reason: "paused" | "rate_limit" | "concurrency_limit" | "no_worker" | "slow" | "retry_pause" | null
+        workers: number
     }[]
     more: number
 }

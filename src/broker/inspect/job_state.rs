@@ -7,7 +7,7 @@ use crate::broker::inspect::find_message;
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::broker::produce::pending;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::message_fate::{self, Event};
@@ -15,7 +15,6 @@ use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, QUEUE_MODE};
 use crate::tables::{partition, segment, timer};
 use queen_core::id::{self, PartitionTag};
-use queen_core::names;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum JobState {
