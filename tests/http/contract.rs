@@ -169,6 +169,14 @@ async fn every_operation_has_a_successful_response_as_documented() {
     for id in ["listSchedules", "getJobState", "removeSchedule"] {
         tour.run(id).await;
     }
+    let later = "SELECT message_id::text FROM queen.push('reports', '1', delay => '1 day')";
+    for (action, result) in [("cancelJob", "cancelled"), ("runJobNow", "due")] {
+        tour.values["messageId"] =
+            json!(tour.http.sql().await.query_one(later, &[]).await.expect("a job").get::<_, &str>(0));
+        tour.run("listJobs").await;
+        tour.run("getJob").await;
+        assert_eq!(tour.post(action, json!({})).await["result"], result);
+    }
     tour.values["queue"] = json!(queue);
 
     let record = tour.dead_letter().await;

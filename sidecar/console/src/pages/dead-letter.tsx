@@ -47,7 +47,7 @@ export function DeadLetterPage() {
                     ["Message", <Link to={{ page: "message", params: { partition: record.partitionId, offset: String(record.offset) } }}>{visibleName(record.partition)}, offset {number(record.offset)}</Link>],
                     ["Replayed before", record.hops > 0 && number(record.hops)],
                     ["Trace", record.traceId && <code>{visible(record.traceId)}</code>],
-                    ["Retry options", Object.entries(record.retryPolicy ?? {}).filter(([, value]) => value).map(([name, value]) => `${name} ${value}`).join(" · ")],
+                    ["Retry options", !record.job && Object.entries(record.retryPolicy ?? {}).filter(([, value]) => value).map(([name, value]) => `${name} ${value}`).join(" · ")],
                 ]} />
                 <History events={events} />
                 {ancestry.length > 1 && <Ancestry of={ancestry} current={record.messageId} />}
