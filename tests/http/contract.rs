@@ -82,7 +82,7 @@ impl Tour {
         let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build();
         let values = json!({
             "queue": "shop.orders", "partition": "p", "group": "g", "timerKey": "k", "traceName": "n", "prefix": "s",
-            "path": "queues", "offset": 0,
+            "path": "queues", "offset": 0, "state": "scheduled", "text": "sku",
         });
         let (http, left) = (sidecar_with(&AUTHENTICATION).await, routes.keys().cloned().collect());
         Tour { http, client: client.expect("a client"), document, routes, left, values, token: ADA }
