@@ -24,7 +24,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_ses
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from conftest import URL, running, value, wait_until_settled
-from queen_jobs import Context, LeaseLostError, Worker, cancel, current_job, job
+from queen_jobs import Context, LeaseLostError, Worker, cancel, current_job, job, job_state
 from queen_jobs.database import Message
 
 PARAMETERS: dict[str, Any] = conninfo_to_dict(URL)
@@ -212,6 +212,23 @@ async def test_what_cannot_store_a_job_is_refused(stack: AsyncExitStack, kind: s
     ]
     for call in calls:
         with pytest.raises(TypeError, match="expected a connection of"):
+            call(connection)
+
+
+@pytest.mark.parametrize(
+    ("name", "call"),
+    [
+        ("task.enqueue", lambda connection: task.enqueue(connection, 1)),
+        ("task.enqueue_many", lambda connection: task.enqueue_many(connection, [{"n": 1}])),
+        ("queen_jobs.cancel", lambda connection: cancel(connection, "q", uuid4())),
+        ("queen_jobs.job_state", lambda connection: job_state(connection, "q", uuid4())),
+        ("Context.complete", lambda connection: Context(payload={}).complete(connection)),
+        ("Context.note", lambda connection: Context(payload={}).note(connection, 1)),
+    ],
+)
+async def test_a_missing_await_names_the_call(name: str, call: Callable[[Any], object]) -> None:
+    async with await psycopg.AsyncConnection.connect(URL) as connection:
+        with pytest.warns(RuntimeWarning, match=f"'{name}' was never awaited"):
             call(connection)
 
 

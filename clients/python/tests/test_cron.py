@@ -65,6 +65,15 @@ async def test_a_schedule_has_the_arguments_and_options_of_its_job(database: psy
     assert rows == [("full", "k", "Europe/Berlin"), ("plain", "__LOW__", "Europe/Berlin")]
 
 
+async def test_a_refusal_has_the_hint_of_the_database(database: psycopg.Connection, queue: str) -> None:
+    with pytest.raises(psycopg.errors.InvalidParameterValue) as refused:
+        database.execute("SELECT queen.schedule(%s, 'report', '0 0 3 * * *', '{}')", [queue])
+    with pytest.raises(ValueError, match="is refused") as raised:
+        await Worker(job(queue, cron="0 0 3 * * *")(lambda: None)).run_until(URL, asyncio.sleep(60))
+    assert refused.value.diag.message_hint
+    assert refused.value.diag.message_hint in str(raised.value)
+
+
 @pytest.mark.parametrize(("cron", "named"), [("61 * * * *", "61"), ("0 3 * * * Europe/Berlim", "Europe/Berlim")])
 async def test_a_refused_expression_stops_the_worker(queue: str, cron: str, named: str) -> None:
     with pytest.raises(ValueError, match=f"the schedule `report` is refused: .*{named}"):

@@ -341,6 +341,14 @@ assert job_state(connection, "default", report.using(priority=1).enqueue("urgent
 """
 
 
+def test_djangos_command_can_only_declare(shop: Project) -> None:
+    shop.append("shop/tasks.py", REPORT_TASK)
+    shop.append("config/settings.py", REPORT_OPTIONS)
+    shop.run("manage.py", "queen_worker", "--declare")
+    shop.check_defaults_of_commands("default")
+    assert value(shop.database, "SELECT queen.configure('default') -> 'rateLimit'") == 100
+
+
 def test_django_has_priorities_schedules_and_rates(shop: Project) -> None:
     shop.append("shop/tasks.py", REPORT_TASK)
     shop.append("config/settings.py", REPORT_OPTIONS)

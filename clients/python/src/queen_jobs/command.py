@@ -1,6 +1,7 @@
 """Runs a worker as a command. `python -m queen_jobs` and Django's `queen_worker` share `serve`."""
 
 import argparse
+import asyncio
 import importlib
 import logging
 import os
@@ -19,20 +20,31 @@ from .worker import Worker
 EXIT_TIME = 5.0
 """How long `python -m queen_jobs` waits at its end for threads that jobs have started, in seconds."""
 
+DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
 
-def serve(worker: Worker, database: str, *, reload: bool = False) -> None:
+
+def serve(worker: Worker, database: str, *, reload: bool = False, declare: bool = False) -> None:
     """Run a worker until the process is told to stop, and log to standard error unless logging is set up.
 
     With `reload`, the command runs in a child process, which starts again when a Python file below the current folder
-    changes.
+    changes. With `declare`, it only sets up the queues and checks the schedules.
     """
     logger = logging.getLogger("queen_jobs")
     if not logger.hasHandlers():
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    if reload and not is_supervised():
+    if declare:
+        asyncio.run(_declare(worker, database))
+        logger.info("the queues are set up: %s", ", ".join(worker.queues))
+    elif reload and not is_supervised():
         supervise()
     else:
         worker.run(database)
+
+
+async def _declare(worker: Worker, database: str) -> None:
+    await worker.declare(database)
+    for schedule in worker.schedules:
+        await schedule.check(database)
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -40,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     parser = _parser()
     options = vars(parser.parse_args(arguments))
     modules, reload, level = options.pop("modules"), options.pop("reload"), options.pop("log_level", None)
-    database = options.pop("database", None)
+    database, declare = options.pop("database", None), options.pop("declare")
     jobs, queues = _find_jobs(parser, modules)
     # After the imports, which may have read a file with the environment.
     database = database or os.environ.get("DATABASE_URL", "").strip()
@@ -51,7 +63,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     try:
         worker = Worker(*jobs, command_defaults=True, **options)
         worker.queues += sorted(queues.difference(worker.queues))
-        serve(worker, database, reload=reload)
+        serve(worker, database, reload=reload, declare=declare)
     except (psycopg.Error, ValueError) as error:
         sys.exit("\n".join([f"error: {error}".strip(), *getattr(error, "__notes__", ())]))
     timer = threading.Timer(EXIT_TIME, _exit)
@@ -90,6 +102,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--no-convert", dest="convert", action="store_false", default=True, help="pass arguments as plain JSON values")
     add("--log-level", type=str.upper, choices=["DEBUG", "INFO", "WARNING", "ERROR"], help="log from this level on")
     add("--reload", action="store_true", default=False, help="start again when a Python file changes")
+    add("--declare", action="store_true", default=False, help=DECLARE_HELP)
     return parser
 
 

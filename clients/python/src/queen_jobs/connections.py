@@ -9,7 +9,7 @@ import json
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Protocol, TypeAlias, TypeVar
 
@@ -44,6 +44,8 @@ class Driver:
 
     execute: Callable[[str, str], Any]
     is_async: bool
+    call: str = ""
+    """The user's call, which Python's warning names if it is never awaited."""
 
     def fetch(self, sql: str, argument: str, convert: Callable[[Any], T]) -> T | Awaitable[T]:
         """Run a statement, and return its converted result."""
@@ -53,7 +55,7 @@ class Driver:
         async def fetch() -> T:
             return convert(json.loads(await self.execute(sql, argument)))
 
-        return fetch()
+        return self._named(fetch())
 
     def answer(self, result: Callable[[], T]) -> T | Awaitable[T]:
         """Return a result as `fetch` does, but without a statement."""
@@ -61,14 +63,23 @@ class Driver:
         async def answer() -> T:
             return result()
 
-        return answer() if self.is_async else result()
+        return self._named(answer()) if self.is_async else result()
+
+    def _named(self, coroutine: Awaitable[T]) -> Awaitable[T]:
+        coroutine.__qualname__ = self.call  # type: ignore[attr-defined]
+        return coroutine
 
 
-def driver_of(connection: Any) -> Driver:
-    """Return the driver for a connection.
+def driver_of(connection: Any, call: str) -> Driver:
+    """Return the driver for a connection that the user has passed to the function `call`.
 
     Raise `TypeError` at once for other objects. A caller that is not async would never await the error.
     """
+    driver = _find_driver(connection)
+    return replace(driver, call=call) if driver.is_async else driver
+
+
+def _find_driver(connection: Any) -> Driver:
     if isinstance(connection, Driver):
         return connection
     if isinstance(connection, psycopg.Connection):

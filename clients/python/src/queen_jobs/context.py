@@ -110,7 +110,7 @@ class Context:
                 raise LeaseLostError("the lease of the job has ended, so another worker may run it; roll back")
             self.is_completed = True
 
-        driver = driver_of(connection)
+        driver = driver_of(connection, "Context.complete")
         if not self.message:
             return driver.answer(lambda: check(True))
         return driver.fetch(COMPLETE, encode({**_address(self.message), "lease_id": self.message.lease_id}), check)
@@ -124,7 +124,7 @@ class Context:
 
         Returns false also if a person replays a job that was done. Outside of a worker, returns true.
         """
-        driver = driver_of(connection)
+        driver = driver_of(connection, "Context.first_time")
         if not self.message:
             answer = driver.answer(lambda: True)
         else:
@@ -141,7 +141,7 @@ class Context:
 
         `queen.traces` and the console show it. Outside of a worker, this does nothing.
         """
-        driver, text = driver_of(connection), encode(note)
+        driver, text = driver_of(connection, "Context.note"), encode(note)
         if not self.message:
             return driver.answer(lambda: None)
         argument = {**_address(self.message), "note": text, "consumer_group": self.group}

@@ -6,12 +6,15 @@ for each time, so the workers need no leader, and a schedule that no worker has 
 
 import asyncio
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 
 import psycopg
+from psycopg import errors
 
 from .database import SCHEDULE
-from .worker_connection import WorkerConnection
+from .worker_connection import WorkerConnection, connection_parameters, explain
 
 logger = logging.getLogger("queen_jobs")
 
@@ -41,6 +44,30 @@ class Schedule:
         [(until_run,)] = await connection.fetch(SCHEDULE, asdict(self))
         return min(until_run + AFTER_RUN, MAX_PAUSE) if until_run >= 0 else RETRY_PAUSE
 
+    async def check(self, database: str) -> None:
+        """Raise an error if the database would refuse the schedule. Nothing is stored."""
+        connection = await psycopg.AsyncConnection.connect(**connection_parameters(database))
+        async with connection:
+            await connection.set_isolation_level(psycopg.IsolationLevel.READ_COMMITTED)
+            await connection.set_read_only(False)
+            # The database reads the expression before it waits for a lock.
+            with self.explaining_refusals(), suppress(errors.LockNotAvailable):
+                async with connection.transaction(force_rollback=True):
+                    await connection.execute(SCHEDULE, asdict(self))
+
+    @contextmanager
+    def explaining_refusals(self) -> Iterator[None]:
+        """Name the schedule in the errors that its user has to mend."""
+        try:
+            yield
+        except errors.InvalidParameterValue as error:
+            parts = (error.diag.message_primary, error.diag.message_detail, error.diag.message_hint)
+            reason = "\n".join(filter(None, parts))
+            raise ValueError(f"the schedule `{self.name}` is refused: {reason}") from None
+        except errors.InsufficientPrivilege as error:
+            error.add_note(f"The schedule `{self.name}` needs the role queen_producer.")
+            raise
+
     async def keep(self, connection: WorkerConnection, pause: float) -> None:
         """Declare the schedule after the pause, and then for ever."""
         has_failed = False
@@ -51,5 +78,6 @@ class Schedule:
             except psycopg.Error as error:
                 # The first failure is mostly a lock of another worker that declares the same.
                 if has_failed:
-                    logger.warning("cannot declare the schedule `%s`, trying again: %s", self.name, error)
+                    reason = explain(error, "queen_producer")
+                    logger.warning("cannot declare the schedule `%s`, trying again: %s", self.name, reason)
                 pause, has_failed = RETRY_PAUSE, True

@@ -167,13 +167,14 @@ def _push_arguments(queue: str, key: str | None, options: Options) -> dict[str, 
 
 
 def push(
+    call: str,
     connection: object,
     job: "Job[..., Any]",
     payloads: Sequence[Mapping[str, Any]],
     convert: Callable[[list[UUID]], T],
 ) -> T | Awaitable[T]:
     """Enqueue a job once for each payload, with one statement, and return the converted ids."""
-    driver, options, envelope = driver_of(connection), job.options, _envelope(job)
+    driver, options, envelope = driver_of(connection, f"{job.name}.{call}"), job.options, _envelope(job)
     headers = dict(options.get("headers") or {})
     if deadline := options.get("deadline"):
         headers["x-deadline"] = deadline.isoformat()
@@ -209,7 +210,7 @@ def cancel(
     Returns `cancelled` if it was waiting, `running`, `done` (also for a dead letter), or `unknown`. A worker interrupts
     a running job if its function is async. Pass `group` if the workers have one.
     """
-    driver, checked_id = driver_of(connection), UUID(str(job_id))
+    driver, checked_id = driver_of(connection, "queen_jobs.cancel"), UUID(str(job_id))
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: recorder.cancel(queue, checked_id))
@@ -234,7 +235,7 @@ def job_state(
     It is `scheduled`, `waiting` (also between attempts), `running`, `done`, `dead`, or `unknown` (also if the job was
     cancelled or deleted).
     """
-    driver, checked_id = driver_of(connection), UUID(str(job_id))
+    driver, checked_id = driver_of(connection, "queen_jobs.job_state"), UUID(str(job_id))
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: recorder.state(queue, checked_id))

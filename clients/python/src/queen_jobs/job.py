@@ -132,7 +132,7 @@ class Job(Generic[P, R]):
         The job exists when the connection's transaction commits. With an async connection, await the result.
         """
         payload = self._parameters.signature.bind(*args, **kwargs).arguments
-        return push(connection, self, [payload], lambda ids: ids[0])
+        return push("enqueue", connection, self, [payload], lambda ids: ids[0])
 
     @overload
     def enqueue_many(self, connection: Connection, calls: Iterable[Mapping[str, Any]]) -> list[UUID]: ...
@@ -147,7 +147,7 @@ class Job(Generic[P, R]):
         if self.options.get("unique") is not None or self.options.get("transaction_id") is not None:
             raise ValueError("with `unique` or `transaction_id`, only one of the jobs would be stored; use `enqueue`")
         payloads = [self._parameters.signature.bind(**call).arguments for call in calls]
-        return push(connection, self, payloads, lambda ids: ids)
+        return push("enqueue_many", connection, self, payloads, lambda ids: ids)
 
 
 def job(

@@ -12,7 +12,7 @@ from .call import Caller
 from .context import Context
 from .database import RENEW, RETRY_PAUSE, Message
 from .policy import Settlement
-from .worker_connection import WorkerConnection
+from .worker_connection import WorkerConnection, explain
 
 logger = logging.getLogger("queen_jobs")
 
@@ -83,7 +83,7 @@ class Leases:
                 await self._renew_once()
                 pause = self.seconds / 3
             except psycopg.Error as error:
-                logger.warning("cannot renew leases: %s", error)
+                logger.warning("cannot renew leases: %s", explain(error))
                 pause = min(RETRY_PAUSE, self.seconds / 6)
 
     async def _renew_once(self) -> None:

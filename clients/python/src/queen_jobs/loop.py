@@ -40,7 +40,7 @@ from .policy import (
 from .presence import Reporter
 from .settler import Settler
 from .turns import Turns
-from .worker_connection import WorkerConnection, is_lasting
+from .worker_connection import WorkerConnection, explain, is_lasting
 
 if TYPE_CHECKING:
     from .job import Job
@@ -201,7 +201,7 @@ class Loop:
         try:
             rows = await self.taking.fetch(sql, arguments)
         except psycopg.Error as error:
-            logger.warning("cannot read the queue `%s`: %s", queue, error)
+            logger.warning("cannot read the queue `%s`: %s", queue, explain(error))
             failed = [queue] if is_lasting(error) or self.taking.is_open else self.worker.queues
             self.paused.update(dict.fromkeys(failed, time.monotonic() + RETRY_PAUSE))
             rows = []
@@ -226,7 +226,7 @@ class Loop:
         except psycopg.Error as error:
             # A `statement_timeout` only ends the wait early.
             if not isinstance(error, psycopg.errors.QueryCanceled) and not self.is_stopping:
-                logger.warning("cannot wait for messages: %s", error)
+                logger.warning("cannot wait for messages: %s", explain(error))
                 await asyncio.sleep(RETRY_PAUSE)
         finally:
             self.is_waiting = False

@@ -13,6 +13,7 @@ import psycopg
 
 from .database import REPORT
 from .leases import Leases
+from .worker_connection import explain
 
 if TYPE_CHECKING:
     from .worker import Worker
@@ -63,7 +64,7 @@ class Reporter:
             await self._leases.connection.fetch(REPORT, arguments)
         except psycopg.Error as error:
             if not self._has_warned:
-                logger.warning("cannot report this worker, so the console may not list it: %s", error)
+                logger.warning("cannot report this worker, so the console may not list it: %s", explain(error))
             self._has_warned = True
 
 

@@ -13,7 +13,7 @@ import psycopg
 from .database import RETRY_PAUSE, SETTLE
 from .leases import Held, Leases
 from .policy import COMPLETED_BY_FUNCTION, Settlement
-from .worker_connection import is_lasting
+from .worker_connection import explain, is_lasting
 
 logger = logging.getLogger("queen_jobs")
 
@@ -47,7 +47,7 @@ class Settler:
                 del self._ended[:count]
                 has_failed = False
             except psycopg.Error as error:
-                logger.warning("cannot settle jobs, trying again: %s", error)
+                logger.warning("cannot settle jobs, trying again: %s", explain(error))
                 if is_lasting(error):
                     await self._settle_each(count)
                 # The first failure is mostly a connection that was closed while it was idle.

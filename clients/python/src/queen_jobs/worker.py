@@ -193,9 +193,11 @@ class Worker:
                 return True
             except errors.InsufficientPrivilege:
                 logger.warning(
-                    "without the role queen_admin, the worker cannot set up or check its queues (%s). It takes each "
-                    "job with a lease of its own, so ordered partitions keep their order. Deadlines, rate limits and "
-                    "the limit of deliveries apply only if Worker.declare has set up the queues",
+                    "without the role queen_admin, the worker cannot set up or check its queues (%s). This login "
+                    "sets no rate limits and no options, such as deadlines and the limit of deliveries. They hold "
+                    "only if an administrator has declared them, with the command's option --declare or with "
+                    "Worker.declare. If so, nothing is wrong. The worker takes each job with a lease of its own, so "
+                    "ordered partitions keep their order",
                     ", ".join(self.queues),
                 )
                 return False
@@ -226,6 +228,8 @@ class Worker:
         except psycopg.ProgrammingError as error:
             if isinstance(error, errors.InvalidSchemaName):
                 error.add_note("Add queen to this database: CREATE EXTENSION queen")
+            if isinstance(error, errors.InsufficientPrivilege):
+                error.add_note("Setting up queues needs the role queen_admin.")
             if isinstance(error, errors.UndefinedFunction):
                 error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
             raise
@@ -258,12 +262,8 @@ async def _set_up(connection: WorkerConnection, sql: LiteralString, **arguments:
 async def _start_schedule(connection: WorkerConnection, schedule: Schedule) -> float:
     """Declare a schedule for the first time, and return the pause until the next time."""
     try:
-        return await schedule.declare(connection)
+        with schedule.explaining_refusals():
+            return await schedule.declare(connection)
     except (errors.LockNotAvailable, *PASSING_AT_START):
         # Jobs need not wait for this.
         return RETRY_PAUSE
-    except errors.InvalidParameterValue as error:
-        raise ValueError(f"the schedule `{schedule.name}` is refused: {error.diag.message_primary}") from None
-    except errors.InsufficientPrivilege as error:
-        error.add_note(f"The schedule `{schedule.name}` needs the role queen_producer.")
-        raise

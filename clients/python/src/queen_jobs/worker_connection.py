@@ -47,6 +47,13 @@ def is_lasting(error: psycopg.Error) -> bool:
     return error.sqlstate is not None and not error.sqlstate.startswith(PASSING_ERRORS)
 
 
+def explain(error: psycopg.Error, role: str = "queen_consumer") -> str:
+    """Return the text of an error for the log. `role` is the one that the failed statement needs."""
+    return (
+        f"the login needs the role {role}: {error}" if isinstance(error, errors.InsufficientPrivilege) else str(error)
+    )
+
+
 def connection_parameters(database: str) -> dict[str, Any]:
     """Read a connection string or URL, also one of SQLAlchemy, and add a worker's defaults."""
     url, has_driver = re.subn(r"^postgres(?:ql)?\+\w+://", "postgresql://", database)

@@ -11,7 +11,7 @@ import psycopg
 from django.core.management.base import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from ....command import EXIT_TIME, serve
+from ....command import DECLARE_HELP, EXIT_TIME, serve
 from ....job import Job
 from ....rate import combine
 from ....worker import Worker
@@ -37,6 +37,7 @@ class Command(BaseCommand):
         add("--grace", type=float, default=30, help="let running tasks go on for these seconds at a stop (30)")
         add("--keep-finished", type=float, metavar="SECONDS", help="keep finished tasks this long (new queues: 7 days)")
         add("--reload", action="store_true", help="start again when a source file changes")
+        add("--declare", action="store_true", help=DECLARE_HELP)
 
     def handle(self, *_: Any, **options: Any) -> None:
         """Run the worker."""
@@ -69,7 +70,7 @@ class Command(BaseCommand):
                 convert=backend.convert,
                 command_defaults=True,
             )
-            serve(worker, connection_string(backend.database), reload=options["reload"])
+            serve(worker, connection_string(backend.database), reload=options["reload"], declare=options["declare"])
         except (psycopg.Error, ValueError) as error:
             raise CommandError("\n".join([str(error).strip(), *getattr(error, "__notes__", ())])) from None
 
