@@ -1,6 +1,6 @@
 // Runs a statement on a connection of the library's user, without importing the user's driver.
 
-import { isObject } from "./input.js";
+import { isObject, isThenable } from "./input.js";
 
 /** Runs a statement with the parameters `$1`, `$2` and so on, and returns its rows as objects. */
 export type Query = (text: string, values: string[]) => PromiseLike<unknown>;
@@ -44,7 +44,9 @@ export function queryOf(database: Database): Query {
  * Parameters and results are `text`, which no driver converts. postgres.js would encode a `jsonb` a second time.
  */
 export async function fetchTexts(query: Query, text: string, values: string[], length: number): Promise<string[]> {
-  const answer = await query(text, values);
+  const pending = query(text, values);
+  // Many drivers start a statement only at `then`. `await` would call that later, perhaps after the transaction's end.
+  const answer = isThenable(pending) ? await new Promise((resolve, reject) => pending.then(resolve, reject)) : pending;
   const rows = isObject(answer) ? answer.rows : answer;
   // A plugin may have changed the name of the column.
   const results = Array.isArray(rows) ? Array.from(rows, (row) => Object.values(row ?? {})[0]) : undefined;

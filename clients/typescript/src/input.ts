@@ -59,14 +59,26 @@ export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | undefined)?.then === "function";
+}
+
 /** Checks a value that may be left out. */
 export function optional<T>(name: string, value: unknown, check: (name: string, value: unknown) => T): T | undefined {
   return value === undefined ? undefined : check(name, value);
 }
 
 /** Refuses options with other names, so that a misspelled one is not ignored. */
-export function knownOptions<T extends object>(what: string, options: T, names: readonly (keyof T & string)[]): void {
-  if (!isObject(options) || options instanceof Date) throw new TypeError(`the options of ${what} must be an object`);
+export function knownOptions<T extends object>(
+  what: string,
+  options: T,
+  names: readonly (keyof T & string)[],
+  example?: string,
+): void {
+  if (!isObject(options) || options instanceof Date) {
+    const form = example ? `such as ${example}` : `with any of ${names.join(", ")}`;
+    throw new TypeError(`the options of ${what} must be an object ${form}`);
+  }
   for (const name of Object.keys(options)) {
     if (!(names as readonly string[]).includes(name)) {
       throw new TypeError(`${what} has no option \`${name}\`; there are ${names.join(", ")}`);

@@ -16,7 +16,7 @@ import {
 import { count, type Duration, knownOptions, optional, seconds, text, wholeSeconds } from "./input.js";
 import { encode } from "./json.js";
 import { Retry, type RetryOptions } from "./retry.js";
-import { type Schema, validate } from "./schema.js";
+import { type Schema, validateAtOnce } from "./schema.js";
 
 export type Handler<Payload> = (payload: Payload, context: Context) => unknown;
 
@@ -31,7 +31,7 @@ export interface JobOptions {
   priority?: Priority | undefined;
   /**
    * At most `limit` jobs of the whole queue start in any period `per`, over all workers of a group. A worker stores it
-   * with the queue, where it stays until a `limit` of 0 removes it.
+   * with the queue, where it stays until a `limit` of 0 removes it. That needs the role `queen_admin`: see `declare`.
    */
   rate?: { limit: number; per: Duration } | undefined;
 }
@@ -87,7 +87,7 @@ export class Job<Input, Output = Input> {
     if (this.timeoutSeconds === 0) throw new TypeError("`timeout` must be more than 0; leave it out for no limit");
     this.priority = optional("priority", options.priority, priority) ?? "normal";
     if (options.rate !== undefined) {
-      knownOptions("`rate`", options.rate, ["limit", "per"]);
+      knownOptions("`rate`", options.rate, ["limit", "per"], '{ limit: 14, per: "1s" }');
       const { limit, per } = options.rate;
       this.rate = { limit: limit === 0 ? 0 : count("rate.limit", limit), seconds: wholeSeconds("rate.per", per) };
     }
@@ -151,8 +151,14 @@ export class Job<Input, Output = Input> {
     const store = storeOf(database);
     const named = pushArguments(this, options);
     const texts = Array.from(payloads, encodePayload);
-    // The schema sees what the worker will see.
-    if (this.schema) for (const json of texts) await validate(this.name, this.schema, JSON.parse(json));
+    if (this.schema) {
+      for (const json of texts) {
+        // The schema sees what the worker will see.
+        const output = validateAtOnce(this.name, this.schema, JSON.parse(json));
+        // If the caller does not await this call, any pause lets the transaction end before the statement is sent.
+        if (output instanceof Promise) await output;
+      }
+    }
     const bodies = texts.map((json) => body(this, json, options));
     return store.push(this, bodies, named, options);
   }

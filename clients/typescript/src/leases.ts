@@ -1,11 +1,12 @@
 // The jobs that a worker holds: renews their leases, and interrupts those whose lease is over.
 
+import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
 import type { Control } from "./context.js";
 import { LeaseLostError } from "./errors.js";
 import type { Logger } from "./log.js";
 import type { Envelope, Message } from "./message.js";
-import { type Settlement, summary } from "./policy.js";
+import type { Settlement } from "./policy.js";
 import { RENEW } from "./statements.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
@@ -64,7 +65,7 @@ export class Leases {
         await this.renewOnce();
         pause = this.seconds / 3;
       } catch (error) {
-        if (!closed.aborted) this.logger.warn(`cannot renew leases: ${summary(error)}`);
+        if (!closed.aborted) this.logger.warn(`cannot renew leases: ${explain(error)}`);
         pause = Math.min(RETRY_PAUSE, this.seconds / 6);
       }
     }

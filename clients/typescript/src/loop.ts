@@ -1,6 +1,7 @@
 // The loop of a worker. It takes as many jobs as can start at once. Whichever way a job ends, it gets one settlement,
 // unless the worker has lost its lease.
 
+import { explain } from "./advice.js";
 import { CLEANUP_TIME, runAttempt } from "./attempt.js";
 import { Connection, isLasting, sqlState } from "./connection.js";
 import { Control } from "./context.js";
@@ -151,7 +152,7 @@ export class Loop {
     const { group, lease, queues, logger } = this.settings;
     const sql = this.#hasOwnLeases || this.declared.orderedQueues.has(queue) ? TAKE_ONE_BY_ONE : TAKE;
     const { rows, sentAt } = await this.#taking.fetch(sql, [queue, group, lease, places]).catch((error) => {
-      if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${summary(error)}`);
+      if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
       return { rows: [], sentAt: 0 };
@@ -180,7 +181,7 @@ export class Loop {
     } catch (error) {
       // A `statement_timeout` only ends the wait early.
       if (sqlState(error) !== QUERY_CANCELED && !this.stop.aborted) {
-        logger.warn(`cannot wait for messages: ${summary(error)}`);
+        logger.warn(`cannot wait for messages: ${explain(error)}`);
         await sleep(RETRY_PAUSE, this.stop);
       }
     } finally {

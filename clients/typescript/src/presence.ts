@@ -1,9 +1,9 @@
 // Tells the database that a worker is alive, for the console. Jobs do not depend on it.
 
 import { hostname } from "node:os";
+import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
 import type { Leases } from "./leases.js";
-import { summary } from "./policy.js";
 import type { Settings } from "./settings.js";
 import { REPORT } from "./statements.js";
 import { sleep } from "./waiting.js";
@@ -27,7 +27,7 @@ export async function reportPresence(
   const report = async (more: { stopped?: true }) => {
     const details = { library: `typescript ${VERSION}`, concurrency, leases: leases.ids(), ...more };
     await connection.fetch(REPORT, [name, group, queues, JSON.stringify(details)]).catch((error) => {
-      if (!hasWarned && !ended.aborted) logger.warn(`cannot report this worker to the console: ${summary(error)}`);
+      if (!hasWarned && !ended.aborted) logger.warn(`cannot report this worker to the console: ${explain(error)}`);
       hasWarned = true;
     });
   };

@@ -20,7 +20,7 @@ export class Retry {
   readonly #jitter: number;
 
   constructor(options: RetryOptions) {
-    knownOptions("`retry`", options, ["attempts", "firstPause", "factor", "maxPause", "jitter"]);
+    knownOptions("`retry`", options, ["attempts", "firstPause", "factor", "maxPause", "jitter"], "{ attempts: 10 }");
     const { attempts = 5, firstPause = "1s", factor = 2, maxPause, jitter = 0.2 } = options;
     if (!(Number.isFinite(factor) && factor >= 1)) throw new TypeError("`retry.factor` must be a number from 1");
     if (!(Number.isFinite(jitter) && jitter >= 0 && jitter <= 1)) {

@@ -1,7 +1,7 @@
 // Keeps the schedules of a worker alive. The database runs them, and ends those that no worker declares any more.
 
+import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
-import { summary } from "./policy.js";
 import type { Settings } from "./settings.js";
 import { SCHEDULE } from "./statements.js";
 import { now, sleep } from "./waiting.js";
@@ -35,7 +35,8 @@ export async function keepSchedules(
   let pause = firstPause;
   while (await sleep(pause, stop)) {
     pause = await declareSchedules(connection, settings).catch((error) => {
-      if (!stop.aborted) settings.logger.warn(`cannot declare the schedules, trying again: ${summary(error)}`);
+      if (!stop.aborted)
+        settings.logger.warn(`cannot declare the schedules, trying again: ${explain(error, "queen_producer")}`);
       return FAILURE_PAUSE;
     });
   }

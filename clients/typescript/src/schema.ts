@@ -1,5 +1,7 @@
 // Validates payloads with any library that implements https://standardschema.dev, such as Zod, Valibot or ArkType.
 
+import { isThenable } from "./input.js";
+
 export interface Issue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
@@ -41,7 +43,19 @@ export async function validate<Output>(
   schema: Schema<unknown, Output>,
   payload: unknown,
 ): Promise<Output> {
-  const result = await schema["~standard"].validate(payload);
-  if (result.issues) throw new PayloadError(job, result.issues);
-  return result.value;
+  return validateAtOnce(job, schema, payload);
+}
+
+/** Returns a promise only if the schema does. */
+export function validateAtOnce<Output>(
+  job: string,
+  schema: Schema<unknown, Output>,
+  payload: unknown,
+): Output | Promise<Output> {
+  const outputOf = (result: Result<Output>) => {
+    if (result.issues) throw new PayloadError(job, result.issues);
+    return result.value;
+  };
+  const result = schema["~standard"].validate(payload);
+  return isThenable(result) ? Promise.resolve(result).then(outputOf) : outputOf(result);
 }

@@ -1,11 +1,12 @@
 // Reports the results of jobs to the broker. While a statement waits for the disk, more jobs end, and the next statement
 // settles all of them.
 
+import { explain } from "./advice.js";
 import { isLasting } from "./connection.js";
 import type { Held, Leases } from "./leases.js";
 import type { Logger } from "./log.js";
 import { countByLease } from "./message.js";
-import { acknowledgment, COMPLETED_BY_FUNCTION, DONE, type Settlement, summary } from "./policy.js";
+import { acknowledgment, COMPLETED_BY_FUNCTION, DONE, type Settlement } from "./policy.js";
 import { COMPLETE_LEASES, SETTLE } from "./statements.js";
 import { aborted, Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
@@ -57,7 +58,7 @@ export class Settler {
         if ([...whole.values()].some((size) => size >= BUSY_LEASE_SIZE)) await sleep(BUSY_PAUSE, closed);
       } catch (error) {
         if (closed.aborted) return;
-        this.logger.warn(`cannot settle jobs, trying again: ${summary(error)}`);
+        this.logger.warn(`cannot settle jobs, trying again: ${explain(error)}`);
         const left = isLasting(error) ? await this.settleEach(batch) : batch;
         this.#ended = left.concat(this.#ended);
         // The first failure is mostly a connection that was closed while it was idle.
@@ -99,7 +100,7 @@ export class Settler {
           left.push(one);
         } else {
           this.logger.error(
-            `message ${one.held.message.id} cannot be settled, and is delivered again: ${summary(error)}`,
+            `message ${one.held.message.id} cannot be settled, and is delivered again: ${explain(error)}`,
           );
           this.leases.remove(one.held);
         }

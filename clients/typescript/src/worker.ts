@@ -2,7 +2,7 @@
 
 import { constants } from "node:os";
 import { Connection } from "./connection.js";
-import { declareAtStart, declareQueues } from "./declare.js";
+import { declareAtStart, declareOnce } from "./declare.js";
 import { knownOptions } from "./input.js";
 import { Loop } from "./loop.js";
 import { reportPresence } from "./presence.js";
@@ -55,12 +55,12 @@ export class Worker {
   }
 
   /**
-   * Creates the queues, and sets their options. A worker does this when it starts. If its login lacks the role
-   * `queen_admin`, it logs a warning and uses the queues as they are, so call this when you deploy.
+   * Creates the queues and schedules, and sets their options. A worker does this when it starts. If its login lacks the
+   * role `queen_admin`, it logs a warning and uses the queues as they are, so call this when you deploy.
    */
   async declare(database: ConnectionOptions): Promise<void> {
     const connection = new Connection(new Servers(database), this.#settings.lease);
-    await declareQueues(connection, this.#settings).finally(() => connection.close());
+    await declareOnce(connection, this.#settings).finally(() => connection.close());
   }
 
   /** Returns the number of functions that still run after the stop. */

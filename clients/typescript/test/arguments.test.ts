@@ -94,6 +94,13 @@ test("a schema types and checks the payload of enqueue", async () => {
   await assert.rejects(mail.enqueue(unreached), PayloadError);
 });
 
+test("options that are no object are refused with an example, or with their names", () => {
+  const define = (options: object) => () => job({ queue: "q", name: "n", ...options });
+  assert.throws(define({ rate: "14/s" }), refusal(/such as \{ limit: 14, per: "1s" }/));
+  assert.throws(define({ retry: 3 }), refusal(/such as \{ attempts: 10/));
+  assert.throws(() => task.cron("@daily", {}, "nightly" as never), refusal(/object with any of name, key/));
+});
+
 test("a wrong option of a job or a worker is a TypeError", async () => {
   const retries = [{ attempts: 0 }, { attempt: 3 }, { firstPause: 1 }, { factor: 0 }, { jitter: 2 }, 3];
   const ofJobs = [

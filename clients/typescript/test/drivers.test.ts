@@ -5,8 +5,9 @@ import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
 import { CamelCasePlugin, Kysely, ParseJSONResultsPlugin, PostgresDialect } from "kysely";
 import pg from "pg";
 import postgres from "postgres";
-import { type Database, job } from "queen-jobs";
-import { column, inTransaction, newQueue, pool, settled, url, withWorker } from "./support.js";
+import { type Database, job, PayloadError } from "queen-jobs";
+import { z } from "zod";
+import { column, newQueue, pool, settled, until, url, withWorker } from "./support.js";
 
 const { host, port, user, database } = new pg.Client(url);
 const address = { host, port, user, database, max: 2, onnotice: () => {} };
@@ -18,15 +19,29 @@ after(() => Promise.all([sql.end(), sqlOfDrizzle.end()]));
 const plugins = [new CamelCasePlugin({ upperCase: true }), new ParseJSONResultsPlugin()];
 const kysely = new Kysely<{ customer: { id: number } }>({ dialect: new PostgresDialect({ pool }), plugins });
 
+async function onClient(action: (client: pg.PoolClient) => Promise<void>): Promise<void> {
+  const client = await pool.connect();
+  try {
+    await client.query("BEGIN");
+    await action(client);
+    await client.query("COMMIT");
+  } catch (error) {
+    await client.query("ROLLBACK");
+    throw error;
+  } finally {
+    client.release();
+  }
+}
+
 /** Each commits if the action returns, and rolls back if it throws. */
 const TRANSACTIONS: Record<string, (action: (transaction: Database) => Promise<void>) => Promise<unknown>> = {
-  pg: (action) => inTransaction("COMMIT", action),
+  pg: onClient,
   "postgres.js": (action) => sql.begin((tx) => action(tx)),
   "Drizzle on pg": (action) => drizzle(pool).transaction((tx) => action(tx)),
   "Drizzle on postgres.js": (action) => drizzleOnPostgresJs(sqlOfDrizzle).transaction((tx) => action(tx)),
   Kysely: (action) => kysely.transaction().execute((tx) => action(tx)),
   "a function": (action) =>
-    inTransaction("COMMIT", (client) => action(async (text, values) => (await client.query(text, values)).rows)),
+    onClient((client) => action(async (text, values) => (await client.query(text, values)).rows)),
 };
 
 const payload = { snake_case: "$1 ? ' \\ € 😀", camelCase: [1.5, 6.022e23, null, { yes: true }] };
@@ -47,6 +62,27 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
       assert.deepEqual(await stored(task.queue), []);
     });
     assert.deepEqual(await stored(task.queue), [{ job_type: "task", payload }]);
+  });
+
+  test(`${driver}: a rollback also undoes a call that is not awaited`, async () => {
+    const task = job({ queue: newQueue(), name: "task", schema: z.object({}) });
+    const kept = await task.enqueue(pool, {}, { delay: "1h" });
+    const calls = [
+      (tx: Database) => task.enqueue(tx, {}),
+      (tx: Database) => task.enqueueMany(tx, Array(20).fill({})),
+      (tx: Database) => task.cancel(tx, kept),
+    ];
+    for (const call of calls) {
+      let ended: Promise<unknown> | undefined;
+      const undone = transaction(async (tx) => {
+        // A driver may refuse the statement because its transaction ends.
+        ended = call(tx).catch(() => {});
+        throw new Error("roll back");
+      });
+      await assert.rejects(undone, /roll back/);
+      await ended;
+    }
+    assert.deepEqual([await stored(task.queue), await task.state(pool, kept)], [[], "scheduled"]);
   });
 
   test(`${driver}: options, enqueueMany, state and cancel work`, async () => {
@@ -77,6 +113,42 @@ for (const [driver, transaction] of Object.entries(TRANSACTIONS)) {
     assert.deepEqual(seen, [true, false, true, false]);
   });
 }
+
+test("each call starts its statement before it returns, also if the driver waits for `then`", async () => {
+  const started: boolean[] = [];
+  const task = job({ queue: newQueue(), name: "task", schema: z.object({}) }, async (_, context) => {
+    const calls: ((tx: Database) => Promise<unknown>)[] = [
+      (tx) => task.enqueue(tx, {}, { delay: "1h" }),
+      (tx) => task.enqueueMany(tx, [{}, {}], { delay: "1h" }),
+      (tx) => task.state(tx, context.id),
+      context.firstTime,
+      context.complete,
+      (tx) => task.cancel(tx, context.id),
+    ];
+    for (const call of calls) {
+      let answer: Promise<unknown> | undefined;
+      const ended = call((text, values) => ({
+        // biome-ignore lint/suspicious/noThenProperty: the queries of Drizzle, postgres.js and Prisma are like this.
+        then(resolve, reject) {
+          answer = pool.query(text, values);
+          return answer.then(resolve, reject);
+        },
+      }));
+      started.push(answer !== undefined);
+      await ended;
+    }
+  });
+  await task.enqueue(pool, {});
+  await withWorker({ jobs: [task] }, () => until("all calls", () => started.length === 6));
+  assert.deepEqual(started, Array(6).fill(true));
+});
+
+test("an asynchronous schema checks each payload before any is stored", async () => {
+  const task = job({ queue: newQueue(), name: "task", schema: z.number().refine(async (n) => n > 0) });
+  await assert.rejects(task.enqueueMany(pool, [1, -1, -2]), PayloadError);
+  await task.enqueue(pool, 3);
+  assert.deepEqual(await stored(task.queue), [{ job_type: "task", payload: 3 }]);
+});
 
 test("outside of a transaction, each driver stores the job at once", async () => {
   const task = job({ queue: newQueue(), name: "task" });

@@ -42,19 +42,34 @@ export function settled(queue: string): Promise<void> {
 }
 
 /** Runs a worker while `action` does, and returns its log. */
-export async function withWorker(options: WorkerOptions, action: () => Promise<unknown>): Promise<string> {
+export async function withWorker(
+  options: WorkerOptions,
+  action: (lines: string[]) => Promise<unknown>,
+  login = url,
+): Promise<string> {
   const lines: string[] = [];
   const write = (line: string) => void lines.push(line);
   const stop = new AbortController();
   const worker = new Worker({ lease: "1h", logger: { info: write, warn: write, error: write }, ...options });
-  const running = worker.run(url, { signal: stop.signal });
+  const running = worker.run(login, { signal: stop.signal });
   try {
-    await Promise.race([action(), running]);
+    await Promise.race([action(lines), running]);
   } finally {
     stop.abort();
     await running;
   }
   return lines.join("\n");
+}
+
+/** Calls `action` with the URL of a new login that has these roles. */
+export async function withLogin(roles: string[], action: (login: string) => Promise<unknown>): Promise<void> {
+  const name = `login_${randomUUID().replaceAll("-", "")}`;
+  await pool.query(`CREATE ROLE ${name} LOGIN ${roles.length > 0 ? `IN ROLE ${roles.join()}` : ""}`);
+  try {
+    await action(`${url}${url.includes("?") ? "&" : "?"}user=${name}`);
+  } finally {
+    await pool.query(`DROP ROLE ${name}`);
+  }
 }
 
 export async function inTransaction(end: "COMMIT" | "ROLLBACK", action: (client: pg.PoolClient) => Promise<unknown>) {

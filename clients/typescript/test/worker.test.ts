@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Context, job, LeaseLostError, Worker } from "queen-jobs";
 import { z } from "zod";
-import { column, inTransaction, newQueue, pool, settled, until, url, withWorker } from "./support.js";
+import { column, inTransaction, newQueue, pool, settled, until, url, withLogin, withWorker } from "./support.js";
 
 const deadLetters = (queue: string) => column("SELECT error FROM queen.dlq($1)", queue);
 
@@ -184,6 +184,47 @@ describe("a worker", { concurrency: 3 }, () => {
         named,
       );
     }
+  });
+
+  test("refuses the same schedules in `declare` as in `run`, with the database's hint", async () => {
+    const task = job({ queue: newQueue(), name: "task", schema: z.number().positive() }, () => {});
+    for (const [schedule, named] of [
+      [task.cron("0 * * * * *", 1), /"0 \* \* \* \* \*".*Write minute, hour, day/],
+      [task.cron("@daily", -1), /the schema of the job/],
+    ] as const) {
+      await assert.rejects(new Worker({ cron: [schedule] }).declare(url), named);
+      await assert.rejects(new Worker({ cron: [schedule] }).run(url), named);
+    }
+  });
+
+  test("says what a login without queen_admin does not set, and that `declare` is enough", async () => {
+    const task = job({ queue: newQueue(), name: "task", rate: { limit: 14, per: "1s" } }, () => {});
+    await new Worker({ jobs: [task] }).declare(url);
+    await task.enqueue(pool);
+    await withLogin(["queen_consumer"], async (login) => {
+      const log = await withWorker({ jobs: [task] }, () => settled(task.queue), login);
+      assert.match(log, /does not set the rate limit.*only if an administrator has run.*If so, nothing is wrong/);
+    });
+  });
+
+  test("names the role that its login lacks", async () => {
+    const task = job({ queue: newQueue(), name: "task" }, () => {});
+    for (const roles of [[], ["queen_producer"]]) {
+      await withLogin(roles, async (login) => {
+        const refusals = (lines: string[]) => lines.filter((line) => /^cannot (read|report)/.test(line));
+        const both = (lines: string[]) => until("two refusals", () => new Set(refusals(lines)).size >= 2);
+        const log = await withWorker({ jobs: [task] }, both, login);
+        for (const line of refusals(log.split("\n"))) assert.match(line, /the role queen_consumer/);
+      });
+    }
+    await withLogin(["queen_consumer"], async (login) => {
+      const cron = [task.cron("@daily")];
+      await assert.rejects(
+        withWorker({ cron }, () => new Promise(() => {}), login),
+        /the role queen_producer/,
+      );
+      await assert.rejects(new Worker({ cron }).declare(login), /the role queen_admin/);
+    });
   });
 
   test("reports its start and its stop", async () => {
