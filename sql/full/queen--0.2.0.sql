@@ -1365,9 +1365,10 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. For NULL, the result is NULL.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
--- Result: One of these. A dead letter that was replayed or repaired has the state of the new message.
+-- Result: One of these. A dead letter that was replayed or repaired has the state of the new message for the same
+--         group. A cancelled message or a dead letter gets that state back if a seek lets the group complete it.
 --         - scheduled: its time has not come.
 --         - waiting: before the first attempt, or between two. In a queue without groups, it waits for any group.
 --         - running: a consumer has a lease on it. Others see that when the pop has committed.
@@ -1544,7 +1545,7 @@ REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 
 -- functions/produce/run_schedule.sql
 
--- Pushes the message of a schedule once more, now. Returns its id, or NULL if there is no such schedule.
+-- Pushes the message of a schedule once more, at the commit. Returns its id, or NULL if there is no such schedule.
 --
 -- The schedule does not change: neither its next time, nor its last run, nor the number of runs that are left.
 --
@@ -1552,17 +1553,17 @@ REVOKE ALL ON FUNCTION queen.push_many(text, jsonb[], text, text[]) FROM PUBLIC;
 --   queue  Queue name.
 --   name   Name of the schedule.
 -- Result: The message id, which is also the transaction id.
--- Errors: QN001 (invalid name); those of push_batch.
+-- Errors: QN001 (invalid name); those of push. In REPEATABLE READ, 40001 if the schedule has run or changed since the snapshot.
 -- Example: SELECT queen.run_schedule('reports', 'nightly');
--- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push_batch.
--- Locks: The partition, until the transaction ends.
+-- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push.
+-- Locks: Those of push. In REPEATABLE READ, also those of unschedule.
 CREATE FUNCTION queen.run_schedule(queue text, name text)
     RETURNS uuid
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
     AS 'MODULE_PATHNAME', 'queen_run_schedule';
 
 COMMENT ON FUNCTION queen.run_schedule(text, text) IS
-'Pushes the message of a schedule once more, now. Returns its id, or NULL if there is no such schedule.
+'Pushes the message of a schedule once more, at the commit. Returns its id, or NULL if there is no such schedule.
 Example: SELECT queen.run_schedule(''reports'', ''nightly'');';
 REVOKE ALL ON FUNCTION queen.run_schedule(text, text) FROM PUBLIC;
 
@@ -1617,12 +1618,12 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 --   runs       End the schedule after this many more runs, unless it is declared again. NULL means never.
 -- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
 --         while a run is due, but not stored yet.
--- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the call
---         must write a schedule that has run or changed since the snapshot.
+-- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
+--         schedule has run or changed since the snapshot.
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer (written); queen.queue (read).
--- Locks: None if nothing must be written. Otherwise, until the transaction ends, the schedule does not run, and other changes
---        of the tenant's schedules wait.
+-- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
+--        and other changes of the tenant's schedules wait.
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,
@@ -3267,7 +3268,7 @@ REVOKE ALL ON FUNCTION queen.resume_group(text, text) FROM PUBLIC;
 --         - waiting: it is due already, or waits behind another message, or for delayedProcessing.
 --         - done: the group has settled it.
 --         - unknown: the queue has no such message, or no such group.
--- Errors: QN001 (invalid name).
+-- Errors: QN001 (invalid name); 22023 (at the new time, this scheduled message or another one would be dropped as a duplicate).
 -- Example: SELECT queen.run_now('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
 -- Tables: queen.timer, queen.cursor, queen.delivery, queen.ready, queen.dlq_event (written).
 -- Locks: The message or, in an ordered partition, the group's cursor, until the transaction ends. The call waits for a
@@ -3799,7 +3800,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 --   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; 42601 (payload is no JSON path).
+-- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
 -- Example: SELECT line FROM queen.dlq_export('orders', error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
@@ -3867,6 +3868,10 @@ BEGIN
         EXIT WHEN is_full OR in_batch < batch;
         batch := least(batch * 2, 512);
     END LOOP;
+    -- An empty export must not hide a misspelt name.
+    IF checked = 0 AND $1 IS NOT NULL AND NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) THEN
+        RAISE EXCEPTION 'there is no queue %', left($1, 64) USING ERRCODE = 'QN013';
+    END IF;
     IF is_full THEN
         line := NULL;
         RETURN NEXT;

@@ -14,7 +14,7 @@ use queen_core::names;
 arguments! {
     pub struct JobStateArguments<'a> {
         queue: &'a str,
-        message_id: u128,
+        message_id: Option<u128>,
         consumer_group: Option<&'a str>,
     }
 }
@@ -22,6 +22,7 @@ arguments! {
 pub fn job_state(call: &Call, args: JobStateArguments<'_>) -> Result<Datum> {
     let group = arguments::group(args.consumer_group)?;
     names::check_queue(args.queue)?;
-    let state = job_state::of(&Tables::default(), settings::tenant()?, args.queue, args.message_id, group)?;
+    let Some(message_id) = args.message_id else { return Ok(call.value(Value::Null)) };
+    let state = job_state::of(&Tables::default(), settings::tenant()?, args.queue, message_id, group)?;
     Ok(call.value(Value::Text(state.as_str())))
 }

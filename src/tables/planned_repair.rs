@@ -54,6 +54,12 @@ pub fn find_approved(dlq_id: u128, hash: &str) -> Option<(u128, String)> {
 /// Deletes the payloads whose dead letter was deleted. A deletion cannot do that itself, because others lock the plan
 /// before the dead letter.
 pub fn delete_orphans() {
+    // Without such plans, maintenance must not wait for a lock on the table of dead letters.
+    let any =
+        "SELECT 1 FROM queen.replay_plan WHERE state IN ('planned', 'approved') AND repair_payload IS NOT NULL LIMIT 1";
+    if spi::execute("looking for planned repairs", any, &[]) == 0 {
+        return;
+    }
     let statement = "UPDATE queen.replay_plan SET repair_payload = NULL WHERE plan_id = ANY (ARRAY( \
             SELECT p.plan_id FROM queen.replay_plan p \
              WHERE p.state IN ('planned', 'approved') AND p.repair_payload IS NOT NULL \

@@ -202,6 +202,34 @@ pub fn make_due(tenant: u128, queue: &str, message_id: u128, now: i64) -> Option
     spi::query("making a timer due", &statement, &values, |row| row[1].value::<bool>()).pop()?
 }
 
+/// The deduplication key of a scheduled message.
+pub struct DedupKey {
+    pub partition: String,
+    pub transaction_id: String,
+    /// Whether another scheduled message has the same key, and is due before the given time.
+    pub is_shared: bool,
+}
+
+/// Returns the deduplication key of the scheduled message with this id, if its producer has chosen one.
+pub fn dedup_key(tenant: u128, queue: &str, message_id: u128, before: i64) -> Option<DedupKey> {
+    let statement = format!(
+        "SELECT t.partition, t.transaction_id, EXISTS ( \
+                SELECT FROM queen.timer o \
+                 WHERE hashtextextended(o.tenant::text || o.queue || o.partition || o.transaction_id, 0) \
+                       = hashtextextended(t.tenant::text || t.queue || t.partition || t.transaction_id, 0) \
+                   AND o.transaction_id IS NOT NULL AND o.deliver_at < $4 AND o.message_id <> t.message_id \
+                   AND (o.tenant, o.queue, o.partition, o.transaction_id) \
+                       IS NOT DISTINCT FROM (t.tenant, t.queue, t.partition, t.transaction_id)) \
+           FROM queen.timer t WHERE {IS_MESSAGE} AND t.transaction_id IS NOT NULL"
+    );
+    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into(), spi::time(before)];
+    spi::query("reading the key of a timer", &statement, &values, |row| {
+        let text = |column: usize| row[column].value().map(Option::unwrap_or_default);
+        Ok(DedupKey { partition: text(1)?, transaction_id: text(2)?, is_shared: row[3].value()? == Some(true) })
+    })
+    .pop()
+}
+
 pub fn find(tenant: u128, queue: &str, key: &str) -> Option<Timer> {
     let statement = format!(
         "SELECT {COLUMNS} FROM (SELECT ctid AS tid, * FROM queen.timer) t \

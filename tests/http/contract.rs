@@ -175,7 +175,7 @@ async fn every_operation_has_a_successful_response_as_documented() {
             json!(tour.http.sql().await.query_one(later, &[]).await.expect("a job").get::<_, &str>(0));
         tour.run("listJobs").await;
         tour.run("getJob").await;
-        assert_eq!(tour.post(action, json!({})).await["result"], result);
+        assert_eq!(tour.run(action).await["result"], result);
     }
     tour.values["queue"] = json!(queue);
 

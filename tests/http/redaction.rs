@@ -38,7 +38,7 @@ async fn sidecar_with_messages() -> Sidecar {
     sql.batch_execute(&format!(
         "{push}, transaction_id => 'stored');
          SELECT queen.record_trace(partition_id, 'stored', '1', trace_names => '{{n}}') FROM queen.messages('q');
-         SELECT queen.dlq_plan('down', 'change 1', filter => '{{\"queue\": \"q\"}}')"
+         SELECT queen.dlq_plan('down', 'change 1', ARRAY[id], repair => '{{\"card\": \"{SECRET}\", \"n\": 1}}') FROM queen.dlq()"
     ))
     .await
     .unwrap();
@@ -104,7 +104,9 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
     }
     let routes_with_payloads = [
         "/api/v1/dlq",
+        "/api/v1/dlq/export",
         "/api/v1/dlq/list",
+        "/api/v1/dlq/plans/{id}/repair",
         "/api/v1/dlq/{id}",
         "/api/v1/jobs/{queue}/{messageId}",
         "/api/v1/messages",

@@ -54,3 +54,15 @@ async fn a_time_runs_once_while_sessions_fire_and_renew_it() {
         assert_eq!(a.stored_ids("q").await["Default"].len(), round);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_extra_run_locks_no_partition_before_the_commit() {
+    let [a, b, observer] = sessions().await;
+    a.run(&format!("{}; SELECT queen.push('q', '1')", declare("one"))).await;
+    a.run("BEGIN; SELECT queen.run_schedule('q', 'one')").await;
+    let (push, waits) = b.start_and_watch(&observer, &format!("{}; SELECT queen.push('q', '2')", declare("two"))).await;
+    assert!(!waits);
+    push.result().await;
+    a.run("SELECT queen.unschedule('q', 'one'); COMMIT").await;
+    assert_eq!(a.stored_ids("q").await["Default"].len(), 3);
+}

@@ -111,3 +111,12 @@ async fn the_partitions_of_a_group_count_only_its_dead_letters() {
     let of = |group| format!("queen.queue_status('q', '{group}') #>> '{{partitions,0,deadLetters}}'");
     assert_eq!(db.rows(&format!("SELECT {}, {}", of("g"), of("h"))).await, "1|0");
 }
+
+#[queen_tests::on_both_engines]
+async fn a_message_that_an_option_holds_back_is_not_due() {
+    for option in ["delayedProcessing", "windowBuffer"] {
+        let db = with_backlog(&format!(r#"{{"{option}": 3600}}"#)).await;
+        assert_eq!(shown(&db).await, "0|~|0", "{option}");
+        assert_eq!(db.rows(ALARMS).await, "", "{option}");
+    }
+}

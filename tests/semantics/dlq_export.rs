@@ -80,3 +80,12 @@ async fn exports_plans_and_discards_select_the_same_by_job_error_and_payload() {
         assert!(state == "42601" && message.contains("$.order == 1040"), "{message}");
     }
 }
+
+#[tokio::test]
+async fn a_misspelt_queue_is_no_empty_export() {
+    let db = Db::new().await;
+    db.run("SELECT queen.push('flaky', '1')").await;
+    db.run("SET ROLE queen_viewer").await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_export('flaky')").await, "0");
+    assert_eq!(db.sqlstate("SELECT queen.dlq_export('flakey')").await, "QN013");
+}

@@ -120,3 +120,10 @@ async fn a_transaction_sees_its_own_push_without_storing_it() {
     db.run("ROLLBACK").await;
     assert_eq!(db.job_state(&id).await, "unknown");
 }
+
+#[tokio::test]
+async fn a_schedule_that_has_not_run_has_no_state() {
+    let db = Db::new().await;
+    db.run("SELECT queen.schedule('q', 's', '0 0 29 2 *', '1')").await;
+    assert_eq!(db.rows("SELECT queen.job_state(queue, last_message_id) IS NULL FROM queen.schedules").await, "t");
+}

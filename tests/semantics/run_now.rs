@@ -60,3 +60,24 @@ async fn the_commit_tells_waiting_consumers() {
     let changes = db.rows(&format!("CALL queen.wait_changes('{position}', 0)")).await;
     assert!(changes.contains(r#""q""#), "{changes}");
 }
+
+#[tokio::test]
+async fn a_message_is_not_moved_to_a_time_at_which_a_duplicate_is_dropped() {
+    let db = Db::new().await;
+    let push = |key: &str, delay: &str| {
+        format!("SELECT message_id FROM queen.push('q', '1', transaction_id => '{key}', delay => {delay})")
+    };
+    // The other message with the key is stored, is scheduled for soon, or is far enough away.
+    for (key, delay, is_refused) in [("a", "NULL", true), ("b", "'30 min'", true), ("c", "'3 hours'", false)] {
+        db.run(&push(key, delay)).await;
+        let id = db.rows(&push(key, "'1 day'")).await;
+        let run_now = format!("SELECT queen.run_now('q', '{id}')");
+        if is_refused {
+            assert_eq!(db.sqlstate(&run_now).await, "22023", "{key}");
+            let is_kept = format!("SELECT deliver_at > now() + '23 h' FROM queen.timers WHERE message_id = '{id}'");
+            assert_eq!(db.rows(&is_kept).await, "t");
+        } else {
+            assert_eq!(db.rows(&run_now).await, "due");
+        }
+    }
+}

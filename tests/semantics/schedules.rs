@@ -339,3 +339,17 @@ async fn no_schedule_runs_while_timers_are_off() {
     assert_eq!(db.schedule_has("last_run_at").await, "~");
     assert_eq!(db.fire().await, format!("cron:s:{FIRST}"));
 }
+
+#[tokio::test]
+async fn an_old_snapshot_does_not_revive_or_run_an_ended_schedule() {
+    let db = Db::new().await;
+    let declare = "SELECT queen.schedule('q', 's', '0 0 29 2 *', '1')";
+    for call in [declare, "SELECT queen.run_schedule('q', 's')"] {
+        db.run(declare).await;
+        let old = db.session().await;
+        old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+        db.run("SELECT queen.unschedule('q', 's')").await;
+        assert_eq!(old.sqlstate(call).await, "40001", "{call}");
+        old.run("ROLLBACK").await;
+    }
+}

@@ -13,7 +13,7 @@
 --         - waiting: it is due already, or waits behind another message, or for delayedProcessing.
 --         - done: the group has settled it.
 --         - unknown: the queue has no such message, or no such group.
--- Errors: QN001 (invalid name).
+-- Errors: QN001 (invalid name); 22023 (at the new time, this scheduled message or another one would be dropped as a duplicate).
 -- Example: SELECT queen.run_now('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
 -- Tables: queen.timer, queen.cursor, queen.delivery, queen.ready, queen.dlq_event (written).
 -- Locks: The message or, in an ordered partition, the group's cursor, until the transaction ends. The call waits for a

@@ -22,7 +22,7 @@
 --   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; 42601 (payload is no JSON path).
+-- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
 -- Example: SELECT line FROM queen.dlq_export('orders', error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
@@ -90,6 +90,10 @@ BEGIN
         EXIT WHEN is_full OR in_batch < batch;
         batch := least(batch * 2, 512);
     END LOOP;
+    -- An empty export must not hide a misspelt name.
+    IF checked = 0 AND $1 IS NOT NULL AND NOT EXISTS (SELECT FROM queen.queues q WHERE q.queue = $1) THEN
+        RAISE EXCEPTION 'there is no queue %', left($1, 64) USING ERRCODE = 'QN013';
+    END IF;
     IF is_full THEN
         line := NULL;
         RETURN NEXT;

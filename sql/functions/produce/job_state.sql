@@ -4,9 +4,10 @@
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. For NULL, the result is NULL.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
--- Result: One of these. A dead letter that was replayed or repaired has the state of the new message.
+-- Result: One of these. A dead letter that was replayed or repaired has the state of the new message for the same
+--         group. A cancelled message or a dead letter gets that state back if a seek lets the group complete it.
 --         - scheduled: its time has not come.
 --         - waiting: before the first attempt, or between two. In a queue without groups, it waits for any group.
 --         - running: a consumer has a lease on it. Others see that when the pop has committed.

@@ -1,4 +1,4 @@
--- Pushes the message of a schedule once more, now. Returns its id, or NULL if there is no such schedule.
+-- Pushes the message of a schedule once more, at the commit. Returns its id, or NULL if there is no such schedule.
 --
 -- The schedule does not change: neither its next time, nor its last run, nor the number of runs that are left.
 --
@@ -6,10 +6,10 @@
 --   queue  Queue name.
 --   name   Name of the schedule.
 -- Result: The message id, which is also the transaction id.
--- Errors: QN001 (invalid name); those of push_batch.
+-- Errors: QN001 (invalid name); those of push. In REPEATABLE READ, 40001 if the schedule has run or changed since the snapshot.
 -- Example: SELECT queen.run_schedule('reports', 'nightly');
--- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push_batch.
--- Locks: The partition, until the transaction ends.
+-- Tables: queen.timer (read); queen.dlq_event (written); the tables of queen.push.
+-- Locks: Those of push. In REPEATABLE READ, also those of unschedule.
 CREATE FUNCTION queen.run_schedule(queue text, name text)
     RETURNS uuid
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -18,12 +18,12 @@
 --   runs       End the schedule after this many more runs, unless it is declared again. NULL means never.
 -- Result: One row. status is created, changed or unchanged; runs alone does not count as a change. next_run_at is in the past
 --         while a run is due, but not stored yet.
--- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the call
---         must write a schedule that has run or changed since the snapshot.
+-- Errors: 22023 (invalid expression, time zone or runs); those of push for the message. In REPEATABLE READ, 40001 if the
+--         schedule has run or changed since the snapshot.
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer (written); queen.queue (read).
--- Locks: None if nothing must be written. Otherwise, until the transaction ends, the schedule does not run, and other changes
---        of the tenant's schedules wait.
+-- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
+--        and other changes of the tenant's schedules wait.
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,

@@ -47,7 +47,7 @@ pub const MAX_SKIPPED: usize = 8;
 /// Returns the earliest time at which messages that were stored at `created_at` can be delivered. In a queue without a
 /// delay, messages are due now even if `created_at` is in the future because the clock was set back.
 pub fn due_at(queue: &Queue, created_at: i64) -> i64 {
-    let delay = i64::from(queue.options.delayed_processing.max(queue.options.window_buffer));
+    let delay = i64::from(queue.options.hold_seconds());
     if delay > 0 { created_at + delay * 1_000_000 } else { created_at.min(clock::now()) }
 }
 

@@ -7,9 +7,9 @@
 //! The Rust workers of 0.1.0 push an ordinary timer for each time, whose key and transaction id are those of the run.
 //! Such a timer is dropped when it is due, if a schedule of that name covers its time.
 
-use crate::broker::produce::append::append;
 use crate::broker::produce::encryption::{self, Opener};
-use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::broker::produce::message::Push;
+use crate::broker::produce::push::push_at_commit;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, Guard, lock};
 use crate::pg::row::IfLocked;
@@ -53,7 +53,8 @@ pub fn declare(tables: &Tables, push: &Push<'_>, name: &str, cron: &Cron, runs: 
     let key = Key { tenant: push.tenant, queue: &push.queue, name };
     let stored = table::find(key);
     let (status, wanted) = declared(tables, stored.as_ref(), push, cron, runs)?;
-    if stored.as_ref() == Some(&wanted) {
+    // An old snapshot may show a schedule that has ended since. Locking it then raises 40001.
+    if stored.as_ref() == Some(&wanted) && !transaction::old_snapshot() {
         return Ok((status, wanted.next_run_at));
     }
     let stored = lock_for_change(key);
@@ -180,18 +181,20 @@ pub fn remove(key: Key<'_>) -> bool {
     true
 }
 
-/// Stores the message of a schedule once more, and returns its id. The schedule does not change.
+/// Pushes the message of a schedule once more, and returns its id. The schedule does not change.
 pub fn run_now(tables: &Tables, key: Key<'_>) -> Result<Option<u128>> {
-    let Some(schedule) = table::find(key).filter(|schedule| !schedule.has_ended()) else { return Ok(None) };
+    let stored = if transaction::old_snapshot() { lock_for_change(key) } else { table::find(key) };
+    let Some(schedule) = stored.filter(|schedule| !schedule.has_ended()) else { return Ok(None) };
     let payload = plain_payload(&schedule)?;
     let push = Push {
         headers: schedule.headers.as_deref().map(Into::into),
         ..Push::new(key.tenant, key.queue, &*schedule.partition, &payload)
     };
-    let message_id = append(tables, &[push], TransactionPhase::Running)?.first().map(|pushed| pushed.message_id);
-    let detail = json!({"name": key.name, "messageId": message_id.map(id::format)});
+    // The partition is locked only at the commit, and so after the schedules.
+    let message_id = push_at_commit(tables, push)?.message_id;
+    let detail = json!({"name": key.name, "messageId": id::format(message_id)});
     dlq_event::note("schedule_run", None, Some(key.queue), &detail);
-    Ok(message_id)
+    Ok(Some(message_id))
 }
 
 /// The due run of a schedule.

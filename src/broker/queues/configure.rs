@@ -98,7 +98,7 @@ fn needs_admin(action: &str) -> Error {
 /// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
 fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
     let old = &queue.options;
-    let delay = |options: &QueueOptions| options.delayed_processing.max(options.window_buffer);
+    let delay = QueueOptions::hold_seconds;
     // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
     let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
     let (old_limit, new_limit) = (old.concurrency_limits(), new.concurrency_limits());

@@ -5,13 +5,14 @@ use crate::broker::consume::delivery_hints;
 use crate::broker::inspect::find_message;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::{dlq_event, queue, subscription, timer};
+use crate::tables::{dlq_event, partition, queue, subscription, timer};
 use queen_core::id;
+use queen_core::options::QueueOptions;
 use serde_json::json;
 
 /// The outcome of [`run_now`]. Of several groups, the greatest counts.
@@ -46,6 +47,7 @@ pub fn run_now(tables: &Tables, tenant: u128, queue: &str, message_id: u128, gro
     // The id keeps its time in the future. An append notices that, and lists the message in `transaction_id`.
     match timer::make_due(tenant, queue, message_id, clock::now()) {
         Some(true) => {
+            check_survives_deduplication(tables, tenant, queue, message_id)?;
             transaction::wake_worker_at(clock::now());
             audit(None, "scheduled");
             return Ok(Outcome::Due);
@@ -70,6 +72,26 @@ pub fn run_now(tables: &Tables, tenant: u128, queue: &str, message_id: u128, gro
         outcome = outcome.max(of_group);
     }
     Ok(outcome)
+}
+
+/// Returns an error if a scheduled message that is stored now would be dropped as a duplicate, or make another one so.
+fn check_survives_deduplication(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Result<()> {
+    let found = queue::find(tables, tenant, queue)?;
+    let seconds =
+        found.as_ref().map_or(QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
+    let (now, window) = (clock::now(), i64::from(seconds) * 1_000_000);
+    let Some(key) = timer::dedup_key(tenant, queue, message_id, now + window).filter(|_| window > 0) else {
+        return Ok(());
+    };
+    let partition = found.and_then(|queue| partition::find(tables, queue.qid, &key.partition));
+    let stored =
+        partition.map(|partition| find_message::duplicate(tables, partition.pid, &key.transaction_id, now - window));
+    if key.is_shared || stored.transpose()?.flatten().is_some() {
+        let message =
+            "another message has the same transaction id within dedupWindowSeconds of now, so one would be dropped";
+        return Err(error(ErrorKind::InvalidArgument, message).with_hint("Push it again with another transaction id."));
+    }
+    Ok(())
 }
 
 fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {

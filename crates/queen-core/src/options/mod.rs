@@ -493,6 +493,11 @@ impl QueueOptions {
         retry_options::policy(self)
     }
 
+    /// Returns for how many seconds `delayedProcessing` and `windowBuffer` can hold back a new message.
+    pub fn hold_seconds(&self) -> i32 {
+        self.delayed_processing.max(self.window_buffer)
+    }
+
     /// Returns the limits that the options `concurrency` and `partition_concurrency` set for the parallel partitions.
     pub fn concurrency_limits(&self) -> ConcurrencyLimits {
         let (group, partition) = (self.concurrency, self.partition_concurrency);

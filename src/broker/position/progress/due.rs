@@ -41,7 +41,7 @@ impl Due {
             due.messages += delivery.last - first + 1;
         }
         let first = (progress.upto + 1).max(stored.first);
-        let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
+        let delay = i64::from(queue.options.hold_seconds()) * 1_000_000;
         let delayed = (delay > 0 && first <= stored.last)
             .then(|| segment::first_since(tables, stored.pid, now - delay))
             .flatten();
