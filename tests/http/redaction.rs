@@ -83,7 +83,8 @@ async fn no_route_shows_encrypted_payloads_to_read_only_tokens() {
                 "{id}" => &record,
                 part => part,
             };
-            let more = if path.starts_with("/api/v1/jobs") { "&state=scheduled&text=later" } else { "" };
+            let is_job = path.starts_with("/api/v1/job");
+            let more = if is_job { "&state=scheduled&text=later&consumerGroup=g" } else { "" };
             let url = format!("{}?{query}{more}", path.split('/').map(value).collect::<Vec<_>>().join("/"));
             for (method, operation) in methods.as_object().unwrap() {
                 if operation["x-level"] != "read-only" {

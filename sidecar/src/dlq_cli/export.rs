@@ -51,7 +51,10 @@ impl Export {
         while !export.has_ended() {
             let page = match db.call_for_text(dead_letter_export::Export::STATEMENT, &export.params()).await {
                 Ok(page) => page.unwrap_or_default(),
-                Err(failure) if export.records == 0 => return Err(failure),
+                Err(failure) if export.records == 0 => {
+                    let missing = check_names(db, queue, &None).await.err().filter(Failure::is_not_found);
+                    return Err(missing.unwrap_or(failure));
+                }
                 Err(failure) => return Err(Failure::failed(export.incomplete(failure.text()))),
             };
             let lines = export.advance(page);
