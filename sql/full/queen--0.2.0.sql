@@ -3801,7 +3801,7 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
 -- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
--- Example: SELECT line FROM queen.dlq_export('orders', error => 'timeout');
+-- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_export(
@@ -3881,7 +3881,7 @@ $$;
 
 COMMENT ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) IS
 'Exports the dead letters that match a filter as JSON Lines, newest failure first.
-Example: SELECT line FROM queen.dlq_export(''orders'', error => ''timeout'');';
+Example: SELECT line FROM queen.dlq_export(error => ''timeout'');';
 REVOKE ALL ON FUNCTION queen.dlq_export(text, text, text, text, text, text, timestamptz, timestamptz, text, text, text, boolean, text) FROM PUBLIC;
 
 -- functions/dead_letters/dlq_failures.sql

@@ -23,7 +23,7 @@
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
 -- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
--- Example: SELECT line FROM queen.dlq_export('orders', error => 'timeout');
+-- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
 CREATE FUNCTION queen.dlq_export(
