@@ -13,6 +13,7 @@ pub mod function_arguments;
 pub mod function_call;
 pub mod guc;
 pub mod hash;
+pub mod hint_times;
 pub mod index_scan;
 pub mod invalidation;
 pub mod json_path;

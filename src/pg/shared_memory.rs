@@ -3,7 +3,7 @@
 //! data that must survive a crash.
 #![allow(unsafe_code)]
 
-use crate::pg::{append_offers, change_log, consumer_times, rollback_times, schedule, waiters};
+use crate::pg::{append_offers, change_log, consumer_times, hint_times, rollback_times, schedule, waiters};
 use pgrx::pg_sys;
 
 static mut NEXT_REQUEST: pg_sys::shmem_request_hook_type = None;
@@ -35,10 +35,11 @@ unsafe extern "C-unwind" fn request() {
             waiters::size()
                 + change_log::size()
                 + consumer_times::size()
+                + hint_times::size()
                 + append_offers::size()
                 + schedule::size()
                 + rollback_times::size()
-                + 896,
+                + 1024,
         );
     }
 }
@@ -53,6 +54,7 @@ unsafe extern "C-unwind" fn startup() {
         waiters::attach(area(c"queen wake-ups", waiters::size()));
         change_log::attach(area(c"queen changes", change_log::size()));
         consumer_times::attach(area(c"queen consumers", consumer_times::size()));
+        hint_times::attach(area(c"queen hints", hint_times::size()));
         append_offers::attach(area(c"queen shared appends", append_offers::size()));
         schedule::attach(area(c"queen schedule", schedule::size()));
         rollback_times::attach(area(c"queen rollbacks", rollback_times::size()));

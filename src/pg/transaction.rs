@@ -157,6 +157,15 @@ pub fn old_snapshot() -> bool {
     unsafe { pg_sys::XactIsoLevel >= pg_sys::XACT_REPEATABLE_READ as i32 }
 }
 
+/// Returns whether `transaction_timeout`, which exists since PostgreSQL 17, ends long transactions of this session.
+pub fn has_timeout() -> bool {
+    // SAFETY: `GetConfigOption` returns NULL for an unknown setting, and otherwise a C string.
+    unsafe {
+        let value = pg_sys::GetConfigOption(c"transaction_timeout".as_ptr(), true, false);
+        !value.is_null() && std::ffi::CStr::from_ptr(value) != c"0"
+    }
+}
+
 /// Raises PostgreSQL's error 40001, after which a client repeats its transaction.
 pub fn fail_to_serialize(cause: &str) {
     let code = pgrx::PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE;

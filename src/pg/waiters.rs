@@ -229,6 +229,14 @@ impl Waiter {
         }
     }
 
+    /// Returns whether no commit has changed the queues, and nobody has woken this backend, since [`Waiter::arm`] ran.
+    pub fn is_undisturbed(&self) -> bool {
+        shared().filter(|_| self.is_registered).is_some_and(|s| {
+            self.queues.iter().all(|&(slot, seen)| s.commits[slot].load(SeqCst) == seen)
+                && entries(s)[my_slot()].consumers.load(SeqCst) & FLAGS == 0
+        })
+    }
+
     /// Returns whether another consumer, which may have left messages in the queue, has woken this one since
     /// [`Waiter::arm`] ran.
     pub fn was_woken_by_consumer(&self) -> bool {

@@ -5,7 +5,7 @@ use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Row, Strength, Tid, block_of};
 use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::{clock, hint_times, spi};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
 use std::cell::{Cell, RefCell};
@@ -72,6 +72,7 @@ pub fn insert(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
         }
         due_at = now;
     }
+    hint_times::set(gid);
 }
 
 /// Makes the group's pops look for messages in all partitions with an id greater than the argument `after`.

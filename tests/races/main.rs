@@ -32,6 +32,7 @@ mod pairs;
 mod parallel;
 mod pause;
 mod prepared;
+mod quiet_wait;
 mod random_consumers;
 mod schedules;
 mod shared_append;

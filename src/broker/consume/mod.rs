@@ -8,6 +8,7 @@ pub mod matching_queues;
 pub mod next;
 pub mod next_delivery;
 pub mod pop_notices;
+mod quiet;
 pub mod read;
 pub mod segment_cache;
 pub mod wait;

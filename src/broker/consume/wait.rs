@@ -1,13 +1,14 @@
 //! Lets a consumer sleep until its group may find messages. `wait`, `wait_any` and `next` share one loop.
 
 use crate::broker::consume::next_delivery;
+use crate::broker::consume::quiet::{Quiet, QuietGroup};
 use crate::broker::groups::{activity, subscribe};
 use crate::broker::produce::timer;
 use crate::error::Result;
 use crate::pg::procedure::Commits;
 use crate::pg::table::Tables;
 use crate::pg::waiters::{self, MAX_SLEEP_MS, UNREGISTERED_SLEEP_MS, Waiter};
-use crate::pg::{clock, schedule, transaction};
+use crate::pg::{clock, invalidation, schedule, transaction};
 use crate::settings;
 use crate::tables::{queue, subscription};
 
@@ -33,6 +34,7 @@ pub struct WatchedQueue {
     /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
     at: Option<i64>,
     has_group: bool,
+    quiet: Option<QuietGroup>,
 }
 
 /// The outcome of one pop of [`Wait::until_popped`].
@@ -91,6 +93,7 @@ impl Wait {
         let mut waiter = Waiter::new(&registered, &self.group);
         let mut woken_by_commit = false;
         let mut last_check: Vec<WatchedQueue> = Vec::new();
+        let mut quiet: Option<Quiet> = None;
         loop {
             // Without background workers, waiting consumers store the scheduled messages that are due.
             if schedule::has_launcher() && settings::background_worker() && !schedule::lacks_worker_slot() {
@@ -98,8 +101,17 @@ impl Wait {
             } else if next_timer == i64::MAX || next_timer <= clock::now() {
                 next_timer = fire_timers(commits, self.tenant);
             }
+            if let Some(quiet) = quiet.as_ref().filter(|quiet| waiter.is_undisturbed() && quiet.lasts(self.end)) {
+                if clock::now() >= self.end {
+                    quiet.note_consumer();
+                    return Ok(Vec::new());
+                }
+                woken_by_commit = waiter.sleep(milliseconds_until(self.end.min(next_timer).min(quiet.until())));
+                continue;
+            }
             let mut may_gather = self.gather_ms > 0 && !waiter.was_woken_by_consumer();
             waiter.arm();
+            let generation = invalidation::list_generation();
             let existing = commits.with_snapshot(|| self.check())?;
             let now = clock::now();
             let mut ready: Vec<WatchedQueue> =
@@ -124,16 +136,24 @@ impl Wait {
                 return Ok(ready);
             }
             last_check.clone_from(&existing);
+            let groups: Option<Vec<QuietGroup>> = existing.iter().map(|queue| queue.quiet).collect();
+            // Without checks, one transaction lasts for many sleeps.
+            quiet = groups
+                .filter(|groups| groups.len() == self.queues.len() && !transaction::has_timeout())
+                .map(|groups| Quiet { groups, generation });
             let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
             if qids != registered {
                 drop(waiter);
                 waiter = Waiter::new(&qids, &self.group);
                 registered = qids;
-                // Check again, because a commit before this registration has not woken this backend.
+                if quiet.is_some() {
+                    commits.commit();
+                }
+                // A commit before this registration has not woken this backend, so look again before sleeping.
                 continue;
             }
             let until = existing.iter().filter_map(|queue| queue.at).fold(self.end.min(next_timer), i64::min);
-            let mut sleep_ms = ((until - now + 999) / 1000).max(1);
+            let mut sleep_ms = milliseconds_until(until);
             if existing.len() < self.queues.len() {
                 // The creation of a queue does not wake this backend.
                 sleep_ms = sleep_ms.min(UNREGISTERED_SLEEP_MS);
@@ -167,16 +187,22 @@ impl Wait {
             }
             let Some(queue) = queue else { continue };
             let group = group.filter(|group| group.registered);
+            let quiet = group.as_ref().and_then(|group| QuietGroup::find(&tables, &queue, group.gid, now, self.end));
             let at = match &group {
+                Some(_) if quiet.is_some() => None,
                 Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, upto),
                 None => next_delivery::of_new_waiting_group(&tables, &queue, &self.group),
             };
-            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, has_group: group.is_some() });
+            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, has_group: group.is_some(), quiet });
         }
         // These records are queen's own, so the commit need not wait for the disk or a standby.
         transaction::end_call();
         Ok(existing)
     }
+}
+
+fn milliseconds_until(time: i64) -> i64 {
+    ((time - clock::now() + 999) / 1000).max(1)
 }
 
 /// Stores the tenant's scheduled messages that are due. Returns when to do that again.

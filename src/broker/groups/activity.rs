@@ -14,7 +14,7 @@ thread_local! {
 }
 
 /// Returns how far the stored activity may lag behind, in microseconds: a tenth of the idle time.
-pub(super) fn max_lag(queue: &Queue) -> i64 {
+pub fn max_lag(queue: &Queue) -> i64 {
     i64::from(queue.options.group_idle_seconds) * 100_000
 }
 

@@ -1,0 +1,76 @@
+//! Lets a waiting consumer skip its checks while its group has no delivery hints.
+//!
+//! A pop finds messages only through a hint. A scan also sees the hints that open and prepared transactions insert or
+//! delete. So if it finds none, neither a rollback nor `COMMIT PREPARED` can bring a message before somebody writes a new
+//! hint, which [`hint_times`] shows at once.
+
+use crate::broker::groups::activity;
+use crate::pg::table::Tables;
+use crate::pg::waiters::MAX_SLEEP_MS;
+use crate::pg::{clock, consumer_times, hint_times, invalidation};
+use crate::tables::delivery_hint;
+use crate::tables::queue::Queue;
+use std::convert::Infallible;
+
+/// The longest time without a check, in microseconds. It is shorter than the silence after which a group counts as
+/// having no consumer, and limits the delay for hints that were written with SQL.
+const LONGEST: i64 = queen_core::behind::SILENCE / 2;
+/// The time between two checks of a group that is not quiet.
+const CHECK_INTERVAL: i64 = MAX_SLEEP_MS * 1000;
+
+/// A group without a hint that is due before `until`.
+#[derive(Clone, Copy)]
+pub struct QuietGroup {
+    gid: i64,
+    last_hint_at: i64,
+    until: i64,
+}
+
+impl QuietGroup {
+    /// Returns `None` unless a consumer that waits until `end` can skip a check.
+    pub fn find(tables: &Tables, queue: &Queue, gid: i64, now: i64, end: i64) -> Option<QuietGroup> {
+        let longest = match activity::max_lag(queue) {
+            0 => LONGEST,
+            lag => lag.min(LONGEST),
+        };
+        let (horizon, next_check) = (end.min(now + longest), now + CHECK_INTERVAL);
+        // A busy group would gain nothing, and its dead hints make the longer scan expensive.
+        let last_hint_at = hint_times::latest(gid).filter(|at| (now - at).abs() >= CHECK_INTERVAL)?;
+        if horizon <= next_check {
+            return None;
+        }
+        let mut until = horizon + 1;
+        let Ok(()) = delivery_hint::each_due(tables, gid, horizon, |first| {
+            until = first.hint.due_at;
+            Ok::<_, Infallible>(false)
+        });
+        (until > next_check).then_some(QuietGroup { gid, last_hint_at, until })
+    }
+}
+
+/// The result of a check that has found the group quiet in all its queues.
+pub struct Quiet {
+    pub groups: Vec<QuietGroup>,
+    /// The [`invalidation::list_generation`] before the check. It rises with each change of a queue and each drop of a
+    /// group, also by `COMMIT PREPARED`.
+    pub generation: u64,
+}
+
+impl Quiet {
+    /// Returns when the next check is due.
+    pub fn until(&self) -> i64 {
+        self.groups.iter().map(|group| group.until).min().unwrap_or(i64::MIN)
+    }
+
+    /// Returns whether a check for messages that are due by now, or by `end` if that has passed, would find none.
+    pub fn lasts(&self, end: i64) -> bool {
+        clock::now().min(end) < self.until()
+            && self.groups.iter().all(|group| hint_times::latest(group.gid) == Some(group.last_hint_at))
+            && invalidation::list_generation() == self.generation
+    }
+
+    /// Records for the status that a consumer has waited until now.
+    pub fn note_consumer(&self) {
+        self.groups.iter().for_each(|group| consumer_times::set(group.gid));
+    }
+}

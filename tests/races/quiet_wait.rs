@@ -1,0 +1,143 @@
+//! A consumer whose group has had no delivery hint for a second skips its checks, but misses nothing.
+
+use crate::wait::wait_until_asleep;
+use queen_tests::session::Session;
+use queen_tests::{Cluster, NO_BACKGROUND_WORKER, shared_cluster};
+use std::time::Duration;
+
+/// Ends before a quiet consumer checks anyway, so it returns false if it has missed a change.
+const WAIT: &str = "CALL queen.wait('q', 'g', 14000)";
+const PUSH: &str = "SELECT queen.push('q', '1')";
+const DELAY: &str = r#"SELECT queen.configure('q', '{"delayedProcessing": 3600}')"#;
+const NO_DELAY: &str = r#"SELECT queen.configure('q', '{"delayedProcessing": 0}')"#;
+const POP: &str = "SELECT queen.pop('q', 'g')";
+const OPEN_POP: &str = "BEGIN; SELECT queen.pop('q', 'g', auto_ack => true)";
+
+async fn subscribe(session: &Session, queue: &str) {
+    session.append(queue, "Default", &["old"]).await;
+    for messages in [1, 0] {
+        let popped = session.pop(&format!("'{queue}', 'g', auto_ack => true, subscription_mode => 'all'")).await;
+        assert_eq!(popped.len(), messages);
+    }
+}
+
+async fn let_hints_age() {
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+}
+
+/// Runs the statements `before`, lets a consumer fall asleep, runs the statements `during`, and expects that it wakes.
+async fn assert_wakes(before: &[&str], during: &[&str]) {
+    let db = shared_cluster().fresh_database().await;
+    let open = async || Session::open(shared_cluster(), &db).await;
+    let (actor, consumer, observer) = (open().await, open().await, open().await);
+    let run = async |statements: &[&str]| {
+        for statement in statements {
+            match *statement {
+                "KILL" => observer.terminate(actor.pid).await,
+                "PREPARE" => actor.run(&format!("PREPARE TRANSACTION '{db}'")).await,
+                "COMMIT PREPARED" | "ROLLBACK PREPARED" => actor.run(&format!("{statement} '{db}'")).await,
+                _ => actor.run(statement).await,
+            }
+        }
+    };
+    subscribe(&actor, "q").await;
+    run(before).await;
+    let_hints_age().await;
+    let waiter = consumer.start(WAIT);
+    if !during.is_empty() {
+        wait_until_asleep(&observer, consumer.pid).await;
+        run(during).await;
+    }
+    assert_eq!(waiter.result().await, [[Some("t".to_owned())]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_that_is_prepared_before_or_during_a_wait_ends_it() {
+    tokio::join!(
+        assert_wakes(&["BEGIN", PUSH, "PREPARE"], &["COMMIT PREPARED"]),
+        assert_wakes(&[], &["BEGIN", PUSH, "PREPARE", "COMMIT PREPARED"]),
+    );
+}
+
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
+async fn pop_that_is_rolled_back_or_killed_ends_a_wait() {
+    tokio::join!(
+        assert_wakes(&[PUSH, OPEN_POP], &["ROLLBACK"]),
+        assert_wakes(&[PUSH, OPEN_POP], &["KILL"]),
+        assert_wakes(&[PUSH, OPEN_POP, "PREPARE"], &["ROLLBACK PREPARED"]),
+    );
+}
+
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
+async fn end_of_a_lease_or_a_delay_ends_a_wait() {
+    tokio::join!(
+        assert_wakes(&[PUSH, "SELECT queen.pop('q', 'g', lease_seconds => 3)", POP], &[]),
+        assert_wakes(&[r#"SELECT queen.configure('q', '{"delayedProcessing": 3}')"#, PUSH, POP], &[]),
+        assert_wakes(&["SELECT queen.push('q', '1', delay => '3 s')"], &[]),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prepared_change_of_a_queue_or_group_ends_a_wait() {
+    const PAUSE: &str = "SELECT queen.pause_group('q', 'g')";
+    const RESUME: &str = "SELECT queen.resume_group('q', 'g')";
+    const DROP_GROUP: &str = "SELECT queen.drop_consumer_group('g', 'q')";
+    tokio::join!(
+        assert_wakes(&[DELAY, PUSH, POP], &["BEGIN", NO_DELAY, "PREPARE", "COMMIT PREPARED"]),
+        assert_wakes(&[PAUSE, PUSH, POP, "BEGIN", RESUME, "PREPARE"], &["COMMIT PREPARED"]),
+        assert_wakes(&["BEGIN", DROP_GROUP, "PREPARE"], &["COMMIT PREPARED"]),
+        assert_wakes(&["BEGIN", "SELECT queen.drop_queue('q')", "PREPARE"], &["COMMIT PREPARED"]),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quiet_consumer_keeps_its_group_active() {
+    let db = shared_cluster().fresh_database().await;
+    let (observer, consumer) = (Session::open(shared_cluster(), &db).await, Session::open(shared_cluster(), &db).await);
+    observer.run(r#"SELECT queen.configure('q', '{"groupIdleSeconds": 15}')"#).await;
+    subscribe(&observer, "q").await;
+    let_hints_age().await;
+    let waiter = consumer.start(WAIT);
+    wait_until_asleep(&observer, consumer.pid).await;
+    let asleep_at = observer.one("SELECT now()").await;
+    observer.wait_for(&format!("SELECT max(at) > '{asleep_at}' FROM queen.group_activity")).await;
+    observer.run(PUSH).await;
+    assert_eq!(waiter.result().await, [[Some("t".to_owned())]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn push_on_the_primary_ends_a_wait_on_a_standby() {
+    let primary = Cluster::start();
+    let db = primary.fresh_database().await;
+    let producer = Session::open(&primary, &db).await;
+    subscribe(&producer, "q").await;
+    let standby = primary.start_standby(&[]);
+    let (observer, consumer) = (Session::open(&standby, &db).await, Session::open(&standby, &db).await);
+    let waiter = consumer.start(WAIT);
+    wait_until_asleep(&observer, consumer.pid).await;
+    producer.run(PUSH).await;
+    assert_eq!(waiter.result().await, [[Some("t".to_owned())]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quiet_consumer_checks_once_while_other_tables_and_queues_are_busy() {
+    // The invalidations of other tests would cause checks.
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER, ("track_counts", "off")]);
+    let db = cluster.fresh_database().await;
+    let (application, consumer) = (Session::open(&cluster, &db).await, Session::open(&cluster, &db).await);
+    application.run("CREATE TABLE orders (n int)").await;
+    for queue in ["a", "b", "c", "busy"] {
+        subscribe(&application, queue).await;
+    }
+    let_hints_age().await;
+    consumer.run("SET track_counts = on").await;
+    let waiter = consumer.start("CALL queen.wait_any('{a,b,c}', 'g', 3500)");
+    while !waiter.is_finished() {
+        application.run("INSERT INTO orders VALUES (1); SELECT queen.push('busy', '1')").await;
+        application.pop("'busy', 'g', auto_ack => true").await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(waiter.result().await, [[Some("{}".to_owned())]]);
+    consumer.run("SELECT pg_stat_force_next_flush()").await;
+    assert_eq!(consumer.number("SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'ready'").await, 3);
+}
