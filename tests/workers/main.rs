@@ -116,6 +116,7 @@ fn main() -> ExitCode {
         queues::{
             queues_without_a_rank_take_turns,
             a_ranked_queue_comes_first,
+            an_idle_worker_does_not_pop_between_its_waits,
             a_new_queue_gets_the_defaults_of_the_library_and_keeps_a_chosen_retention,
             first_time_is_true_once_in_each_group,
             first_time_ignores_a_causation_id_of_the_producer,

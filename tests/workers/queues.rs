@@ -89,3 +89,20 @@ pub async fn first_time_is_false_for_a_job_that_release_0_1_0_has_done(language:
     scene.event("done", "old").await;
     assert_eq!(scene.all("repeated").len(), 1);
 }
+
+pub async fn an_idle_worker_does_not_pop_between_its_waits(language: Language) {
+    let scene = Scene::new(language).await;
+    let worker = scene.ready_worker(json!({})).await;
+    scene.settled().await;
+    let waits = "FROM pg_stat_activity
+                WHERE datname = current_database() AND query LIKE 'CALL queen.wait_any%' AND wait_event_type = 'Extension'";
+    scene.session.wait_for(&format!("SELECT count(*) > 0 {waits} AND query_start < now() - interval '1 s'")).await;
+    // From here on, a pop would cause a warning.
+    scene.session.run("ALTER FUNCTION queen.pop RENAME TO hidden_pop").await;
+    let next_wait =
+        format!("SELECT count(*) > 0 {waits} AND query_start > '{}'", scene.session.one("SELECT now()").await);
+    wait_for("the next wait", async || scene.session.one(&next_wait).await == "t").await;
+    scene.session.run("ALTER FUNCTION queen.hidden_pop RENAME TO pop").await;
+    scene.run_one("after").await;
+    assert_eq!(worker.warnings(), [""; 0]);
+}

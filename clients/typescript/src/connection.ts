@@ -93,8 +93,8 @@ export class Connection {
   }
 
   /** Calls a procedure that waits for so many seconds. It commits, so it runs in no transaction block. */
-  async callWaiting(sql: string, values: Value[], seconds: number): Promise<void> {
-    await this.#inTurn(sql, values, Math.max(seconds, 0.001));
+  async callWaiting(sql: string, values: Value[], seconds: number): Promise<Row[]> {
+    return (await this.#inTurn(sql, values, Math.max(seconds, 0.001))).rows;
   }
 
   /** Gives the running statement and all later ones at most this time. */

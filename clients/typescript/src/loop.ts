@@ -19,6 +19,9 @@ import { aborted, after, now, RETRY_PAUSE, sleep } from "./waiting.js";
 /** The seconds of one wait for messages. An idle worker notices a dead connection only after that. */
 const WAIT_TIME = 5;
 
+/** An idle worker pops after so many seconds although no queue has messages: only a pop creates a missing queue or group. */
+const IDLE_POP_INTERVAL = 300;
+
 /** The seconds in which a stopping worker tries to settle its jobs after `grace`. */
 const SETTLE_TIME = 6;
 
@@ -177,7 +180,10 @@ export class Loop {
     }
     this.#isWaiting = true;
     try {
-      await this.#taking.callWaiting(WAIT, [queues, group, Math.ceil(limit * 1000)], limit);
+      while (!this.stop.aborted) {
+        const [result] = await this.#taking.callWaiting(WAIT, [queues, group, Math.ceil(limit * 1000)], limit);
+        if (result?.[0] !== "{}" || this.#paused.size > 0 || now() >= begun + IDLE_POP_INTERVAL) break;
+      }
     } catch (error) {
       // A `statement_timeout` only ends the wait early.
       if (sqlState(error) !== QUERY_CANCELED && !this.stop.aborted) {

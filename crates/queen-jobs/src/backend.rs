@@ -19,6 +19,12 @@ pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(60);
 /// How long a waiting call lasts at most. If a worker is killed, its waiting connection ends after this time.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(10);
 
+/// The result of [`Backend::wait`].
+pub(crate) enum Waited {
+    MayHaveMessages,
+    NoMessages,
+}
+
 /// Returns how long a call may take. A renewal that gets no answer leaves time for another one, unless the lease is short.
 pub(crate) fn call_timeout(lease: Duration) -> Duration {
     (lease / 4).clamp(Duration::from_secs(5), Duration::from_secs(60))
@@ -47,7 +53,8 @@ pub(crate) trait Backend: Send + Sync {
     fn settle<'a>(&'a self, settling: &'a Settling<'a>) -> BoxFuture<'a, Result<Vec<usize>, Error>>;
     /// Waits until one of the queues may have a message, or until `time` has passed. Must not run at the same time as
     /// [`Self::take`].
-    fn wait<'a>(&'a self, queues: &'a [String], group: &'a str, time: Duration) -> BoxFuture<'a, Result<(), Error>>;
+    fn wait<'a>(&'a self, queues: &'a [String], group: &'a str, time: Duration)
+    -> BoxFuture<'a, Result<Waited, Error>>;
     /// Extends leases. Returns the messages that they still contain.
     fn renew<'a>(&'a self, leases: &'a [Uuid], lease: Duration) -> BoxFuture<'a, Result<Vec<Leased>, Error>>;
     /// Returns whether a lease that is not renewed ends.

@@ -4,7 +4,7 @@
 //! that handlers which use the whole pool cannot prevent the worker from renewing its leases.
 
 use crate::Error;
-use crate::backend::{DEFAULT_LEASE, Database, call_timeout};
+use crate::backend::{DEFAULT_LEASE, Database, Waited, call_timeout};
 use crate::enqueue::Statement;
 use crate::sql::{Driver, Line, broken, host_name, wait_statement};
 use futures_util::future::BoxFuture;
@@ -51,7 +51,7 @@ pub(crate) trait Pool: Send + Sync + 'static {
     fn push(&self, push: Statement) -> impl Future<Output = Result<String, Error>> + Send;
     /// Returns whether the connection is known to have ended.
     fn is_closed(connection: &Self::Connection) -> bool;
-    /// Runs a statement, and returns the first column of each row. `settings` are statements that run before it in the
+    /// Runs a statement, and returns the first column of each row, or its elements if it is an array. `settings` are statements that run before it in the
     /// same transaction. All is sent at once, so that a lost connection leaves no transaction open.
     fn query(
         connection: &mut Self::Connection,
@@ -173,7 +173,7 @@ impl<P: Pool> Driver for Connections<P> {
         })
     }
 
-    fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<(), Error>> {
+    fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async move {
             let mut place = self.taking.lock().await;
             let mut session = self.take_out(&mut place).await?;
@@ -183,11 +183,14 @@ impl<P: Pool> Driver for Connections<P> {
             };
             // The procedure runs outside of a transaction block, and chooses its isolation level itself.
             let sql = wait_statement(time);
-            match self.within(time + WAIT_MARGIN, P::query(&mut session.connection, None, &sql, argument)).await {
+            let ready = self.within(time + WAIT_MARGIN, P::query(&mut session.connection, None, &sql, argument)).await;
+            let waited = match ready {
                 Err(error) if error.sqlstate().as_deref() != Some(QUERY_CANCELED) => return Err(error),
-                _ => place.session = Some(session),
-            }
-            Ok(())
+                Ok(queues) if queues.is_empty() => Waited::NoMessages,
+                _ => Waited::MayHaveMessages,
+            };
+            place.session = Some(session);
+            Ok(waited)
         })
     }
 

@@ -3,7 +3,7 @@
 mod rate;
 
 use crate::backend::{
-    Backend, Database, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take,
+    Backend, Database, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take, Waited,
 };
 use crate::enqueue::{Connection, DEADLINE_HEADER, DEFAULT_PARTITION, Statement};
 use crate::envelope::{Envelope, Origin};
@@ -354,13 +354,18 @@ impl Backend for MemoryBackend {
         })
     }
 
-    fn wait<'a>(&'a self, queues: &'a [String], _group: &'a str, _time: Duration) -> BoxFuture<'a, Result<(), Error>> {
+    fn wait<'a>(
+        &'a self,
+        queues: &'a [String],
+        _group: &'a str,
+        _time: Duration,
+    ) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async move {
             loop {
                 let changed = self.0.changed.notified();
                 let next = self.lock().next_due(queues);
                 match next {
-                    Some(due) if due <= Instant::now() => return Ok(()),
+                    Some(due) if due <= Instant::now() => return Ok(Waited::MayHaveMessages),
                     Some(due) => drop(tokio::time::timeout_at(due, changed).await),
                     None => changed.await,
                 }

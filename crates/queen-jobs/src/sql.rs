@@ -5,7 +5,9 @@
 //! PgBouncer works in transaction mode.
 
 use crate::Error;
-use crate::backend::{Backend, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take};
+use crate::backend::{
+    Backend, Delivered, Headers, Leased, MessageKey, Mode, Presence, QueueSetup, Settling, Take, Waited,
+};
 use crate::enqueue::{Connection, Statement};
 use crate::policy::{MAX_PAUSE, Settlement};
 use futures_util::future::BoxFuture;
@@ -25,7 +27,7 @@ pub(crate) trait Driver: Send + Sync {
     /// Runs a statement, and returns the first column of each row.
     fn query<'a>(&'a self, line: Line, sql: &'a str, argument: &'a str) -> BoxFuture<'a, Result<Vec<String>, Error>>;
     /// Runs [`wait_statement`], at most for `time`.
-    fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<(), Error>>;
+    fn wait<'a>(&'a self, argument: &'a str, time: Duration) -> BoxFuture<'a, Result<Waited, Error>>;
     /// Sets how long a call may take.
     fn limit_calls(&self, timeout: Duration);
 }
@@ -54,7 +56,7 @@ impl<C: Connection> Driver for Borrowed<C> {
         })
     }
 
-    fn wait<'a>(&'a self, _: &'a str, _: Duration) -> BoxFuture<'a, Result<(), Error>> {
+    fn wait<'a>(&'a self, _: &'a str, _: Duration) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async { Err(Error::Configuration("a transaction cannot wait for jobs".to_owned())) })
     }
 
@@ -319,7 +321,12 @@ impl<D: Driver> Backend for D {
         })
     }
 
-    fn wait<'a>(&'a self, queues: &'a [String], group: &'a str, time: Duration) -> BoxFuture<'a, Result<(), Error>> {
+    fn wait<'a>(
+        &'a self,
+        queues: &'a [String],
+        group: &'a str,
+        time: Duration,
+    ) -> BoxFuture<'a, Result<Waited, Error>> {
         Box::pin(async move { Driver::wait(self, &format!("{group}\n{}", queues.join("\n")), time).await })
     }
 

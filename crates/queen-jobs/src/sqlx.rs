@@ -55,8 +55,10 @@ impl connections::Pool for PgPool {
             sql = format!("{settings}; {sql}");
         }
         let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?;
-        // The result of CALL is not a text.
-        Ok(rows.iter().filter_map(|row| row.try_get(0).ok()).collect())
+        Ok(rows
+            .iter()
+            .flat_map(|row| row.try_get(0).map_or_else(|_| row.try_get(0).unwrap_or_default(), |text| vec![text]))
+            .collect())
     }
 }
 

@@ -99,7 +99,10 @@ impl connections::Pool for Pool {
                 begun.and(rows).and_then(|rows| committed.map(|()| rows))?
             }
         };
-        Ok(rows.iter().filter_map(|row| row.try_get(0).ok()).collect())
+        Ok(rows
+            .iter()
+            .flat_map(|row| row.try_get(0).map_or_else(|_| row.try_get(0).unwrap_or_default(), |text| vec![text]))
+            .collect())
     }
 }
 

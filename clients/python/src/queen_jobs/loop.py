@@ -51,6 +51,10 @@ logger = logging.getLogger("queen_jobs")
 WAIT_TIME = 5.0
 """How long one call waits for messages, in seconds. An idle worker notices a dead connection only after that."""
 
+IDLE_POP_INTERVAL = 300.0
+"""An idle worker pops after so many seconds although no queue has messages, because only a pop creates a missing queue
+or group."""
+
 CLEANUP_TIME = 2.0
 """How long a stopping worker waits for the async functions that it has interrupted, in seconds."""
 
@@ -222,7 +226,10 @@ class Loop:
         self.is_waiting = True
         try:
             arguments = {"queues": queues, "group": self.worker.group, "milliseconds": int(limit * 1000) + 1}
-            await self.taking.fetch(WAIT, arguments, sleeps=limit)
+            while not self.is_stopping:
+                [(ready,)] = await self.taking.fetch(WAIT, arguments, sleeps=limit)
+                if ready or self.paused or time.monotonic() >= now + IDLE_POP_INTERVAL:
+                    break
         except psycopg.Error as error:
             # A `statement_timeout` only ends the wait early.
             if not isinstance(error, psycopg.errors.QueryCanceled) and not self.is_stopping:

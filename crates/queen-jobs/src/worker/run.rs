@@ -15,7 +15,7 @@ use super::setup::Queue;
 use super::turns::Turns;
 use super::{DATABASE_RETRY_PAUSE, Worker};
 use crate::Error;
-use crate::backend::{Backend, Database, Delivered, MAX_WAIT, Mode, Take, call_timeout};
+use crate::backend::{Backend, Database, Delivered, MAX_WAIT, Mode, Take, Waited, call_timeout};
 use crate::panic::Panic;
 use crate::policy::MAX_PAUSE;
 use futures_util::FutureExt;
@@ -43,6 +43,10 @@ const MAX_UNSETTLED: usize = 16;
 /// dead letters like it.
 const SUSPECT_LOSSES: u32 = 2;
 const SUSPECT_TIME: Duration = Duration::from_secs(5);
+
+/// An idle worker pops after this time although no queue has messages, because only a pop creates a missing queue or
+/// group.
+const IDLE_POP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Even without grace, a stopping worker waits this long for a pop that it has sent, so that it can give its jobs back.
 const LAST_POP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -184,7 +188,7 @@ impl Run {
             }
         }
         let (queues, pause) = self.turns.to_wait_for();
-        self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause.unwrap_or(MAX_WAIT)));
+        self.waiting.spawn(wait(self.broker.clone(), group.clone(), queues, pause));
     }
 
     fn start(&mut self, message: Delivered, mode: Mode, ends: Instant) {
@@ -233,12 +237,20 @@ impl Run {
     }
 }
 
-/// Waits until there may be messages, at most for `time`.
-async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, time: Duration) {
+/// Waits until there may be messages, or until the `pause` of another queue is over.
+async fn wait(broker: Arc<dyn Backend>, group: String, queues: Vec<String>, pause: Option<Duration>) {
+    let (time, began) = (pause.unwrap_or(MAX_WAIT), Instant::now());
     if queues.is_empty() {
-        sleep(time).await;
-    } else if let Err(error) = broker.wait(&queues, &group, time).await {
-        warn!("cannot wait for messages: {}", error.for_log());
-        sleep(DATABASE_RETRY_PAUSE).await;
+        return sleep(time).await;
+    }
+    loop {
+        match broker.wait(&queues, &group, time).await {
+            Ok(Waited::NoMessages) if pause.is_none() && began.elapsed() < IDLE_POP_INTERVAL => {}
+            Ok(_) => return,
+            Err(error) => {
+                warn!("cannot wait for messages: {}", error.for_log());
+                return sleep(DATABASE_RETRY_PAUSE).await;
+            }
+        }
     }
 }
