@@ -48,6 +48,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     -- Sends each item of a JSON array to its shard. `shards` is the key with the queue or the partition id of an item, and
     -- `detail` is the call on the shard for its part of the array.
     ('items', 'queue', '(SELECT json_agg(r)::text FROM queen.push_batch({part}::json) r)', 'push_batch'),
+    ('items', 'queue', '(SELECT json_agg(r)::text FROM queen.push_items({part}) r)', 'push_items'),
     ('items', 'queue', 'queen.push_batch_json({part})', 'push_batch_json'),
     ('items', 'queue', 'queen.due_json({part})', 'due_json'),
     ('items', 'partitionId', '(SELECT json_agg(r)::text FROM queen.ack_batch({part}::json, $4) r)', 'ack_batch'),

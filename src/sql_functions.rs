@@ -74,6 +74,7 @@ fn removed(_: &Call, _: NoArguments) -> Result<Datum> {
 sql_functions! {
     queen_push => Writes api::push::push;
     queen_push_many => Writes api::push::push_many;
+    queen_push_items => Writes api::push::push_items;
     queen_push_batch => Writes api::push::push_batch;
     queen_push_batch_json => Writes api::push::push_batch_json;
     queen_flush => Writes api::push::flush;

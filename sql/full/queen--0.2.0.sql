@@ -1423,7 +1423,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
---                   order of keys; use queen.push_batch to keep the payload byte for byte.
+--                   order of keys; use queen.push_items to keep the payload byte for byte.
 --   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
 --                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
 --                   option parallel.
@@ -1481,7 +1481,7 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 -- functions/produce/push_batch.sql
 
 -- Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
--- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
+-- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push_items.
 --
 -- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
 -- several calls can.
@@ -1507,15 +1507,42 @@ CREATE FUNCTION queen.push_batch(items json)
 
 COMMENT ON FUNCTION queen.push_batch(json) IS
 'Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
-Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
+Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push_items.
 Example: SELECT * FROM queen.push_batch(''[{"queue": "orders", "payload": {"id": 1}}]'');';
 REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
+
+-- functions/produce/push_items.sql
+
+-- Stores messages given as JSON text when the transaction commits, or later. Keeps payloads byte for byte.
+--
+-- The call has the same effect as one queen.push for each item, but costs less, because it converts nothing to jsonb.
+-- So it also accepts JSON that jsonb refuses, such as the character NUL, which consumers find only in payload_text.
+--
+-- Arguments:
+--   items  A JSON array of objects {queue, payload, partition, transactionId, traceId, headers, delaySeconds, deliverAt,
+--          timerKey, uniqueUntil}, which mean the arguments of queen.push. queue and payload are required. delaySeconds
+--          is a number, and deliverAt a time such as "2026-12-25T14:00:00Z". Unknown keys are refused.
+-- Result: One row for each item, in order, as in queen.push.
+-- Errors: The same as in queen.push, with the index of the item; QN008 (items is not an array of such objects); 22007
+--         (deliverAt is not a time); 22P02 (traceId is not a UUID). After an error, no message is stored.
+-- Example: SELECT * FROM queen.push_items('[{"queue": "orders", "partition": "customer-7", "payload": {"id": 1}}]');
+-- Tables: The same as in queen.push.
+-- Locks: The same as in queen.push.
+CREATE FUNCTION queen.push_items(items text)
+    RETURNS SETOF queen.push_result
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 50 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_push_items';
+
+COMMENT ON FUNCTION queen.push_items(text) IS
+'Stores messages given as JSON text when the transaction commits, or later. Keeps payloads byte for byte.
+Example: SELECT * FROM queen.push_items(''[{"queue": "orders", "partition": "customer-7", "payload": {"id": 1}}]'');';
+REVOKE ALL ON FUNCTION queen.push_items(text) FROM PUBLIC;
 
 -- functions/produce/push_many.sql
 
 -- Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
 --
--- The call has the same effect as one queen.push for each payload.
+-- The call has the same effect as one queen.push for each payload. For payloads that are text, queen.push_items costs less.
 --
 -- Arguments:
 --   queue            Queue name: 1 to 255 characters, not blank, no control characters.
@@ -5252,7 +5279,7 @@ BEGIN
     RETURN QUERY
     -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
-        (1, 'Push messages', 'push push_many push_batch flush transaction cancel timers timer cancel_timer job_state schedule schedules unschedule run_schedule run_timers'),
+        (1, 'Push messages', 'push push_many push_items push_batch flush transaction cancel timers timer cancel_timer job_state schedule schedules unschedule run_schedule run_timers'),
         (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once report_worker'),
         (3, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at rate'),
         (4, 'Change queues and consumer groups', 'configure seek seek_preview pause_group resume_group set_subscription declare_jobs drop_consumer_group drop_queue run_now'),
@@ -8516,6 +8543,7 @@ GRANT EXECUTE ON FUNCTION queen.flush() TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.job_state(text, uuid, text) TO queen_producer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval, timestamptz, text, text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_batch(json) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.push_items(text) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.push_many(text, jsonb[], text, text[]) TO queen_producer;
 GRANT EXECUTE ON FUNCTION queen.run_schedule(text, text) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.run_timers(int, boolean, jsonb) TO queen_operator, queen_sidecar;

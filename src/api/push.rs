@@ -1,8 +1,9 @@
 //! SQL functions that push messages.
 
-use crate::broker::produce::message::{TransactionPhase, UniqueUntil};
+use crate::api::times;
+use crate::broker::produce::message::{Push, TransactionPhase, UniqueUntil};
 use crate::broker::produce::pending;
-use crate::broker::produce::push::{checked, push_at_commit, push_now};
+use crate::broker::produce::push::{check_new_queues, checked, push_at_commit, push_now};
 use crate::broker::produce::timer;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::datum::Value;
@@ -13,7 +14,7 @@ use crate::pg::{clock, schedule};
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
-use queen_core::payload::{DEFAULT_PARTITION, PushItem};
+use queen_core::payload::{DEFAULT_PARTITION, PushItem, PushOptions};
 use queen_core::{id, payload};
 use std::cell::Cell;
 use std::fmt::Write;
@@ -62,34 +63,62 @@ arguments! {
     }
 }
 
-/// Returns the time for which the message is scheduled, or `None` for an ordinary push.
-fn deliver_at(args: &PushArguments<'_>) -> Result<Option<i64>> {
-    match (args.delay, args.deliver_at) {
-        (None, None) if args.timer_key.is_some() => {
-            Err(error(ErrorKind::InvalidArgument, "timer_key needs delay or deliver_at"))
-        }
-        (None, None) => Ok(None),
-        (Some(delay), None) => Ok(Some(delay.after(clock::now()))),
-        (None, Some(Timestamp(time))) => Ok(Some(time)),
-        (Some(_), Some(_)) => Err(error(ErrorKind::InvalidArgument, "pass only one of delay and deliver_at")),
-    }
+/// What the errors of a call name the options of a push.
+struct OptionNames {
+    delay: &'static str,
+    deliver_at: &'static str,
+    timer_key: &'static str,
+    unique_until: &'static str,
+    transaction_id: &'static str,
 }
 
-fn unique_until(args: &PushArguments<'_>) -> Result<Option<UniqueUntil>> {
-    let until = match args.unique_until {
-        None => return Ok(None),
-        Some("settled") => UniqueUntil::Settled,
-        Some("started") => UniqueUntil::Started,
-        Some(_) => return Err(error(ErrorKind::InvalidArgument, "unique_until must be 'settled' or 'started'")),
-    };
-    if args.transaction_id.is_none() {
-        return Err(error(ErrorKind::InvalidArgument, "unique_until needs a transaction_id"));
+const ARGUMENTS: OptionNames = OptionNames {
+    delay: "delay",
+    deliver_at: "deliver_at",
+    timer_key: "timer_key",
+    unique_until: "unique_until",
+    transaction_id: "transaction_id",
+};
+
+const ITEM_KEYS: OptionNames = OptionNames {
+    delay: "delaySeconds",
+    deliver_at: "deliverAt",
+    timer_key: "timerKey",
+    unique_until: "uniqueUntil",
+    transaction_id: "transactionId",
+};
+
+impl OptionNames {
+    /// Returns the time for which the message is scheduled, or `None` for an ordinary push. `delayed` is the end of
+    /// its delay.
+    fn due_time(&self, delayed: Option<i64>, at: Option<i64>, key: Option<&str>) -> Result<Option<i64>> {
+        let Self { delay, deliver_at, timer_key, .. } = self;
+        let problem = match (delayed, at) {
+            (None, None) if key.is_some() => format!("{timer_key} needs {delay} or {deliver_at}"),
+            (Some(_), Some(_)) => format!("pass only one of {delay} and {deliver_at}"),
+            _ => return Ok(delayed.or(at)),
+        };
+        Err(error(ErrorKind::InvalidArgument, problem))
     }
-    if args.delay.is_some() || args.deliver_at.is_some() {
-        return Err(error(ErrorKind::InvalidArgument, "unique_until cannot be combined with delay or deliver_at")
-            .with_hint("Use timer_key instead: a push replaces the scheduled message with the same key."));
+
+    fn uniqueness(&self, word: Option<&str>, push: &Push<'_>, due: Option<i64>) -> Result<Option<UniqueUntil>> {
+        let Self { delay, deliver_at, timer_key, unique_until, transaction_id } = self;
+        let invalid = |problem: &str| error(ErrorKind::InvalidArgument, format!("{unique_until} {problem}"));
+        let until = match word {
+            None => return Ok(None),
+            Some("settled") => UniqueUntil::Settled,
+            Some("started") => UniqueUntil::Started,
+            Some(_) => return Err(invalid("must be 'settled' or 'started'")),
+        };
+        if push.transaction_id.is_none() {
+            return Err(invalid(&format!("needs a {transaction_id}")));
+        }
+        if due.is_some() {
+            let hint = format!("Use {timer_key} instead: a push replaces the scheduled message with the same key.");
+            return Err(invalid(&format!("cannot be combined with {delay} or {deliver_at}")).with_hint(hint));
+        }
+        Ok(Some(until))
     }
-    Ok(Some(until))
 }
 
 /// Sends a NOTICE, once per session, if queen is not in `shared_preload_libraries`, because no background worker then
@@ -106,9 +135,35 @@ pub fn report_missing_workers() {
     }
 }
 
+/// What the caller learns about a message that is stored at the commit, or later.
+struct Accepted {
+    message_id: u128,
+    /// The partition and the offset of a duplicate's original.
+    original: Option<(u128, i64)>,
+    status: &'static str,
+}
+
+/// Schedules a message if it has a time, and otherwise keeps it for the commit.
+fn accept(tables: &Tables, push: Push<'_>, due: Option<i64>, timer_key: Option<&str>) -> Result<Accepted> {
+    let Some(time) = due else {
+        let pushed = push_at_commit(tables, push)?;
+        return Ok(Accepted {
+            message_id: pushed.message_id,
+            original: pushed.original,
+            status: status(pushed.duplicate),
+        });
+    };
+    let scheduled = timer::schedule(tables, &push, timer_key, time)?;
+    report_missing_workers();
+    let status = if scheduled.replaced { "rescheduled" } else { "scheduled" };
+    let status = if scheduled.duplicate { "duplicate" } else { status };
+    Ok(Accepted { message_id: scheduled.message_id, original: None, status })
+}
+
 pub fn push(call: &Call, args: PushArguments<'_>) -> Result<Datum> {
-    let PushArguments { queue, transaction_id, trace_id, .. } = args;
-    let deliver_at = deliver_at(&args)?;
+    let PushArguments { queue, transaction_id, trace_id, timer_key, .. } = args;
+    let delayed = args.delay.map(|delay| delay.after(clock::now()));
+    let due = ARGUMENTS.due_time(delayed, args.deliver_at.map(|Timestamp(time)| time), timer_key)?;
     let Jsonb(payload) = args.payload.ok_or_else(|| null_payload("payload"))?;
     let item = PushItem {
         transaction_id: transaction_id.map(Into::into),
@@ -118,19 +173,8 @@ pub fn push(call: &Call, args: PushArguments<'_>) -> Result<Datum> {
     };
     let tables = Tables::default();
     let mut push = checked(&tables, settings::tenant()?, item, Interface::Sql)?;
-    push.unique_until = unique_until(&args)?;
-    let (message_id, original, status) = match deliver_at {
-        Some(time) => {
-            let scheduled = timer::schedule(&tables, &push, args.timer_key, time)?;
-            report_missing_workers();
-            let status = if scheduled.replaced { "rescheduled" } else { "scheduled" };
-            (scheduled.message_id, None, if scheduled.duplicate { "duplicate" } else { status })
-        }
-        None => {
-            let pushed = push_at_commit(&tables, push)?;
-            (pushed.message_id, pushed.original, status(pushed.duplicate))
-        }
-    };
+    push.unique_until = ARGUMENTS.uniqueness(args.unique_until, &push, due)?;
+    let Accepted { message_id, original, status } = accept(&tables, push, due, timer_key)?;
     let mut buffer = [0; 36];
     let transaction_id = transaction_id.unwrap_or_else(|| id::write(message_id, &mut buffer));
     Ok(call.row(&columns(0, message_id, transaction_id, queue, original, status)))
@@ -171,6 +215,54 @@ pub fn push_many(call: &Call, args: PushManyArguments<'_>) -> Result<Datum> {
         rows.put(&columns(n, pushed.message_id, transaction_id, queue, pushed.original, status(pushed.duplicate)));
     }
     rows.done()
+}
+
+arguments! {
+    pub struct PushItemsArguments<'a> {
+        items: &'a str,
+    }
+}
+
+pub fn push_items(call: &Call, args: PushItemsArguments<'_>) -> Result<Datum> {
+    let items = payload::parse_items_with_options(args.items)?;
+    let (tables, tenant) = (Tables::default(), settings::tenant()?);
+    let (mut pushes, mut timers) = (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
+    for (n, (item, options)) in items.into_iter().enumerate() {
+        let (push, due) = checked_item(&tables, tenant, item, &options).map_err(|e| in_item(n, e))?;
+        pushes.push(push);
+        timers.push((due, options.timer_key));
+    }
+    check_new_queues(&tables, &pushes)?;
+    let mut rows = call.rows();
+    for (n, (push, (due, timer_key))) in pushes.into_iter().zip(timers).enumerate() {
+        let (queue, transaction_id) = (push.queue.clone(), push.transaction_id.clone());
+        let Accepted { message_id, original, status } =
+            accept(&tables, push, due, timer_key.as_deref()).map_err(|e| in_item(n, e))?;
+        let mut buffer = [0; 36];
+        let transaction_id = transaction_id.as_deref().unwrap_or_else(|| id::write(message_id, &mut buffer));
+        rows.put(&columns(n, message_id, transaction_id, &queue, original, status));
+    }
+    rows.done()
+}
+
+/// Returns the push of an item, and the time for which it is scheduled.
+fn checked_item<'a>(
+    tables: &Tables,
+    tenant: u128,
+    item: PushItem<'a>,
+    options: &PushOptions<'_>,
+) -> Result<(Push<'a>, Option<i64>)> {
+    let delayed = options.delay.map(|delay| clock::now().saturating_add(delay));
+    let at = options.deliver_at.as_deref().map(|text| times::read(text, ITEM_KEYS.deliver_at)).transpose()?;
+    let due = ITEM_KEYS.due_time(delayed, at, options.timer_key.as_deref())?;
+    let mut push = checked(tables, tenant, item, Interface::Sql)?;
+    push.unique_until = ITEM_KEYS.uniqueness(options.unique_until.as_deref(), &push, due)?;
+    Ok((push, due))
+}
+
+fn in_item(index: usize, mut error: Error) -> Error {
+    error.message = format!("item {index}: {}", error.message);
+    error
 }
 
 arguments! {

@@ -116,6 +116,7 @@ async fn every_call_that_can_make_messages_available_is_reported() {
         ("push in a transaction", "BEGIN; SELECT queen.push('q', '1'); COMMIT".into(), None),
         ("push_many", "SELECT queen.push_many('q', ARRAY['1']::jsonb[])".into(), None),
         ("push_batch", fill.replace("\"a\"", "\"c\"").replace("\"b\"", "\"d\""), None),
+        ("push_items", "SELECT queen.push_items('[{\"queue\": \"q\", \"payload\": 1}]')".into(), None),
         ("push_batch_json", "SELECT queen.push_batch_json('[{\"queue\": \"q\", \"payload\": 1}]')".into(), None),
         ("flush", "BEGIN; SELECT queen.push('q', '1'); SELECT queen.flush(); COMMIT".into(), None),
         ("transaction", "SELECT queen.transaction('[{\"type\":\"push\",\"queue\":\"q\",\"payload\":1}]')".into(), None),

@@ -37,6 +37,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
     vec![
         call("push", "'r', '1'", &produce),
         call("push_many", "'r', ARRAY['1']::jsonb[]", &produce),
+        call("push_items", "'[]'", &produce),
         call("push_batch", "'[]'", &produce),
         call("flush", "", &produce),
         call("cancel_timer", "'r', 'k'", &produce),

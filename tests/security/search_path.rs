@@ -40,6 +40,7 @@ const CALLS: &[&str] = &[
     "SELECT queen.push('q', '1', transaction_id => 'x')",
     "SELECT queen.push_many('q', ARRAY['1']::pg_catalog.jsonb[], transaction_ids => ARRAY['y'])",
     "SELECT queen.push_batch('[{\"queue\":\"q\",\"payload\":1,\"transactionId\":\"a\"}]')",
+    "SELECT queen.push_items('[{\"queue\":\"q\",\"payload\":1},{\"queue\":\"q\",\"payload\":1,\"deliverAt\":\"tomorrow\"}]')",
     "SELECT queen.push_batch_json('[{\"queue\":\"new.one\",\"payload\":1}]')",
     "SELECT queen.flush()",
     "SELECT queen.pop('q', 'h', batch => 9, subscription_mode => 'all')",

@@ -44,6 +44,15 @@ fn is_envelope(text: &str) -> bool {
     keys == ["authTag", "encrypted", "iv"]
 }
 
+#[tokio::test]
+async fn items_are_stored_encrypted_with_every_byte() {
+    let db = Db::new().await;
+    configure_encrypted_queue(&db).await;
+    db.run(r#"SELECT queen.push_items('[{"queue":"q","payload":{"secret" :  1}}]')"#).await;
+    assert!(is_envelope(&stored_payloads(&db, "q").await));
+    assert_eq!(db.rows("SELECT payload_text FROM queen.messages('q')").await, r#"{"secret" :  1}"#);
+}
+
 #[queen_tests::on_both_engines]
 async fn payloads_are_stored_encrypted_and_read_decrypted() {
     let db = Db::new().await;
@@ -132,6 +141,7 @@ async fn without_a_usable_key_every_push_function_fails_and_stores_nothing() {
         for sql in [
             "SELECT queen.push('q', '\"secret\"')",
             "SELECT queen.push_many('q', ARRAY['\"secret\"']::jsonb[])",
+            r#"SELECT queen.push_items('[{"queue":"plain","payload":1},{"queue":"q","payload":"secret"}]')"#,
             r#"SELECT queen.push_batch('[{"queue":"plain","payload":1},{"queue":"q","payload":"secret"}]')"#,
         ] {
             let (got, message) = db.error(sql).await;

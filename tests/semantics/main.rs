@@ -69,6 +69,7 @@ mod pop_bytes;
 mod priorities;
 mod process_once;
 mod push;
+mod push_items;
 mod push_refused;
 mod queue_status;
 mod rate;

@@ -16,6 +16,7 @@ async fn the_limit_of_payloads_holds_for_every_way_to_push() {
         format!("push('q', '{payload}')"),
         format!("push('q', '{payload}', delay => '1 hour')"),
         format!("push_many('q', '{{{payload}}}')"),
+        format!("push_items({items})"),
         format!("push_batch({items})"),
         format!("push_batch_json({items})"),
         format!("timers_json({})", quote(&timers.to_string())),

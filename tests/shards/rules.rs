@@ -247,3 +247,24 @@ async fn a_worker_declares_releases_and_fails_through_a_router() {
         assert_eq!(router.one(&format!("SELECT job || ' ' || traceback FROM queen.dlq('{queue}')")).await, "bill here");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn items_reach_their_shards_with_their_options_and_every_byte() {
+    let setup = shared().await;
+    let router = setup.session().await;
+    let (a, b) = (queue_of(&router, 1, "items").await, queue_of(&router, 2, "items").await);
+    let payload = r#"{"a":  "\u0000\ud800", "a": 1e1000000}"#;
+    let items = format!(
+        r#"[{{"queue": "{a}", "payload": {payload}, "transactionId": "t", "uniqueUntil": "settled"}},
+            {{"queue": "{b}", "payload": 1, "deliverAt": "tomorrow", "timerKey": "k"}},
+            {{"queue": "{a}", "payload": 2, "transactionId": "t", "uniqueUntil": "settled"}}]"#
+    );
+    router.run("SET TimeZone = 'Asia/Kathmandu'").await;
+    let push = format!("SELECT string_agg(index || status, ' ') FROM queen.push_items($j${items}$j$)");
+    assert_eq!(router.one(&push).await, "0queued 1scheduled 2duplicate");
+    assert_eq!(setup.shard(1).await.one(&format!("SELECT payload_text FROM queen.messages('{a}')")).await, payload);
+    let time = format!("SELECT deliver_at::time FROM queen.timers WHERE queue = '{b}' AND timer_key = 'k'");
+    assert_eq!(router.one(&time).await, "00:00:00");
+    assert_eq!(setup.shard(2).await.one(&format!("SELECT queen.cancel_timer('{b}', 'k')")).await, "t");
+    assert_eq!(error_of(&router, "SELECT queen.push_items('[{')").await.0, "QN008");
+}

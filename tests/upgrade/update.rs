@@ -13,7 +13,7 @@ fn rights_that_administrators_have_changed_survive_the_update_and_a_dump() {
         &database,
         "CREATE ROLE lender; CREATE ROLE borrower; CREATE ROLE analyst; CREATE ROLE greedy;
          GRANT USAGE ON SCHEMA queen TO lender;
-         GRANT EXECUTE ON FUNCTION queen.nack TO lender WITH GRANT OPTION;
+         GRANT EXECUTE ON FUNCTION queen.nack, queen.push TO lender WITH GRANT OPTION;
          SET ROLE lender; GRANT EXECUTE ON FUNCTION queen.nack TO borrower; RESET ROLE;
          GRANT SELECT (queue) ON queen.queues TO analyst;
          GRANT SELECT ON queen.dlq_event TO analyst;
@@ -32,9 +32,11 @@ fn rights_that_administrators_have_changed_survive_the_update_and_a_dump() {
                          has_table_privilege('analyst', 'queen.dlq_event', 'SELECT'),
                          has_function_privilege('queen_producer', 'queen.push'::regproc, 'EXECUTE'),
                          has_table_privilege('greedy', 'queen.timer', 'SELECT'),
-                         has_function_privilege('greedy', 'queen.cancel'::regproc, 'EXECUTE')";
+                         has_function_privilege('greedy', 'queen.cancel'::regproc, 'EXECUTE'),
+                         has_function_privilege('lender', 'queen.push_items'::regproc, 'EXECUTE'),
+                         has_function_privilege('queen_producer', 'queen.push_items'::regproc, 'EXECUTE')";
     for database in [&database, &copy] {
-        assert_eq!(cluster.psql(database, rights), "t|t|t|t|t|f|f|f");
+        assert_eq!(cluster.psql(database, rights), "t|t|t|t|t|f|f|f|t|f");
     }
 }
 

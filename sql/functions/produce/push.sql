@@ -28,7 +28,7 @@
 -- Arguments:
 --   queue           Queue name: 1 to 255 characters, not blank, no control characters.
 --   payload         The message, any JSON. SQL NULL is refused; JSON null is allowed. jsonb changes spaces and the
---                   order of keys; use queen.push_batch to keep the payload byte for byte.
+--                   order of keys; use queen.push_items to keep the payload byte for byte.
 --   partition       Messages of an ordered partition are delivered in order, to one consumer of a group at a time. By
 --                   default, all partitions are ordered except Default in a queue that was created in SQL. See the queue
 --                   option parallel.

@@ -1,5 +1,5 @@
 -- Stores messages given as a JSON array immediately, instead of at commit. Keeps payloads byte for byte.
--- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push.
+-- Locks the partitions until the transaction ends, so call it in autocommit mode. Inside a longer transaction, use push_items.
 --
 -- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
 -- several calls can.

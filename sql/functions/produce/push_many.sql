@@ -1,6 +1,6 @@
 -- Stores several messages in one partition when the transaction commits. If the transaction rolls back, they are not stored.
 --
--- The call has the same effect as one queen.push for each payload.
+-- The call has the same effect as one queen.push for each payload. For payloads that are text, queen.push_items costs less.
 --
 -- Arguments:
 --   queue            Queue name: 1 to 255 characters, not blank, no control characters.

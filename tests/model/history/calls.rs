@@ -64,7 +64,8 @@ impl History {
                 }
                 self.coverage.record_call(sql);
                 // A transaction that has only pushed must delay nobody.
-                if !sql.contains("queen.push(") && !sql.contains("queen.push_many(") && sql.contains("queen.") {
+                let is_push = ["queen.push(", "queen.push_many(", "queen.push_items("].iter().any(|f| sql.contains(f));
+                if !is_push && sql.contains("queen.") {
                     self.hold(Hold::Locks);
                 }
                 Ok(columns)

@@ -40,9 +40,14 @@ impl History {
         self.push_one(push, "");
     }
 
-    pub(super) fn push_unique(&mut self) {
+    /// Returns a unique push, and its value of `unique_until`.
+    fn unique_push(&mut self) -> (Push, &'static str) {
         let (unique, word) = self.random.pick(&[(Unique::Settled, "settled"), (Unique::Started, "started")]);
-        let push = Push { key: Some(word.to_owned()), unique: Some(unique), ..self.push_anywhere() };
+        (Push { key: Some(word.to_owned()), unique: Some(unique), ..self.push_anywhere() }, word)
+    }
+
+    pub(super) fn push_unique(&mut self) {
+        let (push, word) = self.unique_push();
         self.push_one(push, &format!(", unique_until => '{word}'"));
     }
 
@@ -67,6 +72,23 @@ impl History {
             payloads.join(", "),
             keys.join(", ")
         );
+        let Some(rows) = self.call_for_rows(&query) else { return };
+        ensure_same!(rows.len(), pushes.len(), "the number of results");
+        for (push, row) in pushes.into_iter().zip(&rows) {
+            self.add_pending(push, row);
+        }
+    }
+
+    pub(super) fn push_items(&mut self) {
+        let (mut pushes, mut items) = (Vec::new(), Vec::new());
+        for _ in 0..1 + self.random.below(5) {
+            let (push, word) = if self.random.once_in(4) { self.unique_push() } else { (self.push_anywhere(), "") };
+            let mut item = self.item(&push);
+            item["uniqueUntil"] = push.unique.map(|_| word).into();
+            items.push(item);
+            pushes.push(push);
+        }
+        let query = format!("SELECT status, message_id FROM queen.push_items('{}') ORDER BY index", Value::from(items));
         let Some(rows) = self.call_for_rows(&query) else { return };
         ensure_same!(rows.len(), pushes.len(), "the number of results");
         for (push, row) in pushes.into_iter().zip(&rows) {
@@ -137,7 +159,7 @@ impl History {
         ensure_same!(count.number(), stored.iter().flatten().count() as i64 + copies, "the result of flush");
     }
 
-    /// Returns the push as an item of `push_batch`.
+    /// Returns the push as an item of `push_batch` or `push_items`.
     pub(super) fn item(&self, push: &Push) -> Value {
         let mut item = json!({"queue": push.queue, "partition": push.partition, "payload": {"n": push.number}});
         if let Some(key) = &push.key {

@@ -30,6 +30,7 @@ const STEPS: &[Step] = &[
     ("push", 30, AnyMode, History::push),
     ("push_unique", 15, AnyMode, History::push_unique),
     ("push_many", 20, AnyMode, History::push_many),
+    ("push_items", 15, AnyMode, History::push_items),
     ("push_batch", 25, FreshSnapshots, History::push_batch),
     ("flush", 6, FreshSnapshots, History::flush),
     ("schedule", 10, FreshSnapshots, History::schedule),

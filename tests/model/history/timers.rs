@@ -13,12 +13,20 @@ impl History {
         let key = self.random.pick(&[None, None, Some("t0"), Some("t1")]);
         let delay = self.random.pick(&[-2000, -1000, 0, 300, 800, 3_600_000]) * MILLISECOND;
         let deliver_at = (delay < 0 || self.random.once_in(2)).then_some(self.now.latest + delay);
-        let time = deliver_at.map_or(format!("delay => '{delay} us'"), |time| format!("deliver_at => time_at({time})"));
-        let query = format!(
-            "SELECT status, message_id FROM queen.push({}, {time}, timer_key => {})",
-            arguments(&push),
-            literal(key)
-        );
+        let call = if self.random.once_in(3) {
+            let mut item = self.item(&push);
+            item["timerKey"] = key.into();
+            match deliver_at {
+                Some(time) => item["deliverAt"] = self.observer.read(&format!("SELECT to_jsonb(time_at({time}))")),
+                None => item["delaySeconds"] = (delay as f64 / 1e6).into(),
+            }
+            format!("queen.push_items('[{item}]')")
+        } else {
+            let time =
+                deliver_at.map_or(format!("delay => '{delay} us'"), |time| format!("deliver_at => time_at({time})"));
+            format!("queen.push({}, {time}, timer_key => {})", arguments(&push), literal(key))
+        };
+        let query = format!("SELECT status, message_id FROM {call}");
         let Some(rows) = self.call_for_rows(&query) else { return };
         let (id, status) = (rows[0]["message_id"].text().to_owned(), rows[0]["status"].text());
         let due = deliver_at.map_or(self.now.plus(delay), Moment::exactly);

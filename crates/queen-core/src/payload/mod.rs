@@ -13,7 +13,8 @@ mod timers;
 
 pub use acks::{AckItem, parse_acks};
 pub use indent::indent;
-pub use items::{DEFAULT_PARTITION, PushItem, parse_http_items, parse_items_with_producer, parse_push_items};
+pub use items::{DEFAULT_PARTITION, PushItem, PushOptions};
+pub use items::{parse_http_items, parse_items_with_options, parse_items_with_producer, parse_push_items};
 pub use operations::{Operation, TransactionRequest, parse_transaction};
 pub use raw::{not_null, read_object, text};
 pub use requests::{AckRequest, parse_ack_requests};
@@ -64,6 +65,16 @@ pub enum PayloadError {
         index: usize,
         /// What is wrong with the object.
         problem: &'static str,
+    },
+    /// A message of a push has a key that means nothing.
+    #[error("push item {index}: unknown key \"{shown}\"; {advice}")]
+    UnknownKey {
+        /// Index of the message in the push, counted from 0.
+        index: usize,
+        /// The key, shortened.
+        shown: String,
+        /// A similar key, or all keys.
+        advice: String,
     },
     /// One of several requests with acknowledgments is invalid.
     #[error("request {index}: {problem}")]
@@ -120,6 +131,7 @@ impl PayloadError {
             Self::NotAList { .. } | Self::NotAnObject { .. } | Self::Item { .. } | Self::Operations { .. } => {
                 ErrorKind::InvalidItems
             }
+            Self::UnknownKey { .. } => ErrorKind::InvalidItems,
             Self::TraceId { .. } => ErrorKind::InvalidId,
             Self::Request { problem, .. } => problem.kind(),
         }

@@ -7,6 +7,7 @@ use super::PayloadError;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::fmt;
 
 /// Reads a JSON array of objects, and converts each object with `convert`.
@@ -18,6 +19,24 @@ pub(super) fn list<'a, const N: usize, T>(
     json: &'a str,
     what: &'static str,
     keys: &'static [&'static str; N],
+    convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
+) -> Result<Vec<T>, PayloadError> {
+    list_with(json, what, Keys { known: keys, first_unknown: None }, convert)
+}
+
+/// The keys to read from an object.
+#[derive(Clone, Copy)]
+pub(super) struct Keys<'u, const N: usize> {
+    pub known: &'static [&'static str; N],
+    /// Gets the first other key, before its object is converted.
+    pub first_unknown: Option<&'u OnceCell<String>>,
+}
+
+/// Reads an array like [`list`], and can report an unknown key.
+pub(super) fn list_with<'a, const N: usize, T>(
+    json: &'a str,
+    what: &'static str,
+    keys: Keys<'_, N>,
     convert: impl FnMut(usize, [Option<&'a str>; N]) -> Result<T, PayloadError>,
 ) -> Result<Vec<T>, PayloadError> {
     let mut failure = None;
@@ -42,7 +61,7 @@ pub fn read_object<'a, const N: usize>(
     keys: &'static [&'static str; N],
 ) -> Result<[Option<&'a str>; N], PayloadError> {
     let mut deserializer = serde_json::Deserializer::from_str(json);
-    Fields(keys)
+    Fields(Keys { known: keys, first_unknown: None })
         .deserialize(&mut deserializer)
         .and_then(|fields| deserializer.end().map(|()| fields))
         .map_err(|error| PayloadError::NotAnObject { problem: unquoted(&error) })
@@ -60,7 +79,7 @@ pub(super) fn unquoted(error: &serde_json::Error) -> String {
 }
 
 struct List<'f, const N: usize, F> {
-    keys: &'static [&'static str; N],
+    keys: Keys<'f, N>,
     convert: F,
     failure: &'f mut Option<PayloadError>,
 }
@@ -91,9 +110,9 @@ where
 }
 
 /// Makes serde read the raw values of these keys from a JSON object.
-struct Fields<const N: usize>(&'static [&'static str; N]);
+struct Fields<'u, const N: usize>(Keys<'u, N>);
 
-impl<'a, const N: usize> DeserializeSeed<'a> for Fields<N> {
+impl<'a, const N: usize> DeserializeSeed<'a> for Fields<'_, N> {
     type Value = [Option<&'a str>; N];
 
     fn deserialize<D: Deserializer<'a>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -101,7 +120,7 @@ impl<'a, const N: usize> DeserializeSeed<'a> for Fields<N> {
     }
 }
 
-impl<'a, const N: usize> Visitor<'a> for Fields<N> {
+impl<'a, const N: usize> Visitor<'a> for Fields<'_, N> {
     type Value = [Option<&'a str>; N];
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -122,9 +141,9 @@ impl<'a, const N: usize> Visitor<'a> for Fields<N> {
 
 /// Makes serde read a key of a JSON object as its position in this list, or as `None` if the list does not contain the
 /// key.
-struct Key<const N: usize>(&'static [&'static str; N]);
+struct Key<'u, const N: usize>(Keys<'u, N>);
 
-impl<'a, const N: usize> DeserializeSeed<'a> for Key<N> {
+impl<'a, const N: usize> DeserializeSeed<'a> for Key<'_, N> {
     type Value = Option<usize>;
 
     fn deserialize<D: Deserializer<'a>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -132,7 +151,7 @@ impl<'a, const N: usize> DeserializeSeed<'a> for Key<N> {
     }
 }
 
-impl<const N: usize> Visitor<'_> for Key<N> {
+impl<const N: usize> Visitor<'_> for Key<'_, N> {
     type Value = Option<usize>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,7 +161,11 @@ impl<const N: usize> Visitor<'_> for Key<N> {
     // Reads the key of a JSON object as bytes, because a key with a lone surrogate is valid JSON, but not valid
     // Unicode.
     fn visit_bytes<E: Error>(self, key: &[u8]) -> Result<Self::Value, E> {
-        Ok(self.0.iter().position(|wanted| wanted.as_bytes() == key))
+        let position = self.0.known.iter().position(|wanted| wanted.as_bytes() == key);
+        if let (None, Some(unknown)) = (position, self.0.first_unknown) {
+            unknown.get_or_init(|| String::from_utf8_lossy(key).into_owned());
+        }
+        Ok(position)
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<Self::Value, E> {

@@ -1,7 +1,9 @@
 //! Reads the messages of a push from JSON.
 
 use super::{PayloadError, raw};
+use crate::names;
 use std::borrow::Cow;
+use std::cell::OnceCell;
 
 /// Name of the partition for messages that are pushed without a partition.
 pub const DEFAULT_PARTITION: &str = "Default";
@@ -74,13 +76,89 @@ pub fn parse_http_items(json: &str) -> Result<Vec<PushItem<'_>>, PayloadError> {
     })
 }
 
+/// When a message is stored, and how long it is unique. Only the types of the values are checked.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct PushOptions<'a> {
+    /// The delay in microseconds. One beyond the range of the type is cut to it.
+    pub delay: Option<i64>,
+    /// The time at which the message is stored.
+    pub deliver_at: Option<Cow<'a, str>>,
+    /// Name of the timer.
+    pub timer_key: Option<Cow<'a, str>>,
+    /// Until when a message with the same transaction id is a duplicate.
+    pub unique_until: Option<Cow<'a, str>>,
+}
+
+/// Reads the messages of a push like [`parse_push_items`], and also the keys `delaySeconds`, `deliverAt`, `timerKey` and
+/// `uniqueUntil`. Refuses other keys, because a misspelled one would change when or how often a message is delivered.
+pub fn parse_items_with_options(json: &str) -> Result<Vec<(PushItem<'_>, PushOptions<'_>)>, PayloadError> {
+    const KEYS: [&str; 10] = [
+        "queue",
+        "payload",
+        "partition",
+        "transactionId",
+        "traceId",
+        "headers",
+        "delaySeconds",
+        "deliverAt",
+        "timerKey",
+        "uniqueUntil",
+    ];
+    let (unknown, mut complete) = (OnceCell::new(), 0);
+    let keys = raw::Keys { known: &KEYS, first_unknown: Some(&unknown) };
+    let items = raw::list_with(json, "items", keys, |index, fields| {
+        if let Some(key) = unknown.get() {
+            return Err(unknown_key(index, key, &KEYS));
+        }
+        complete += 1;
+        let [queue, payload, partition, id, trace_id, headers, options @ ..] = fields;
+        let item = item(index, [queue, payload, partition, id, trace_id, headers, None, None])?;
+        Ok((item, push_options(index, options)?))
+    });
+    items.map_err(|error| match error {
+        PayloadError::NotAList { what, problem } if json.trim_start().starts_with('[') => {
+            PayloadError::NotAList { what, problem: format!("item {complete}: {problem}") }
+        }
+        error => error,
+    })
+}
+
+fn unknown_key(index: usize, key: &str, known: &[&str]) -> PayloadError {
+    let shown = names::cut(key, names::MAX_SHOWN_CHARS);
+    let advice = match names::nearest(&shown, known.iter().copied()) {
+        Some(similar) => format!("did you mean \"{similar}\"?"),
+        None => format!("the keys are {}", known.join(", ")),
+    };
+    PayloadError::UnknownKey { index, shown, advice }
+}
+
+fn push_options(index: usize, fields: [Option<&str>; 4]) -> Result<PushOptions<'_>, PayloadError> {
+    let [delay, deliver_at, timer_key, unique_until] = fields;
+    let seconds = raw::not_null(delay).map(str::parse::<f64>).transpose();
+    let seconds =
+        seconds.map_err(|_| PayloadError::Item { what: "push", index, problem: "delaySeconds must be a number" })?;
+    Ok(PushOptions {
+        delay: seconds.map(|seconds| (seconds * 1e6).round() as i64),
+        deliver_at: optional_text(index, deliver_at, "deliverAt must be a string")?,
+        timer_key: optional_text(index, timer_key, "timerKey must be a string")?,
+        unique_until: optional_text(index, unique_until, "uniqueUntil must be a string")?,
+    })
+}
+
+#[inline]
+fn optional_text<'a>(
+    index: usize,
+    raw: Option<&'a str>,
+    problem: &'static str,
+) -> Result<Option<Cow<'a, str>>, PayloadError> {
+    let Some(raw) = raw::not_null(raw) else { return Ok(None) };
+    raw::text(raw).map(Some).ok_or_else(|| PayloadError::Item { what: "push", index, problem })
+}
+
 fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, PayloadError> {
     let [queue, payload, partition, transaction_id, trace_id, headers, producer, snake_case_id] = fields;
     let invalid = |problem| PayloadError::Item { what: "push", index, problem };
-    let text = |raw: Option<&'a str>, problem| match raw::not_null(raw) {
-        Some(raw) => raw::text(raw).map(Some).ok_or(invalid(problem)),
-        None => Ok(None),
-    };
+    let text = |raw, problem| optional_text(index, raw, problem);
     let queue = text(queue, "queue must be a string")?.ok_or(invalid("queue is missing"))?;
     let payload = payload.ok_or(PayloadError::NoPayload { index })?;
     let partition = text(partition, "partition must be a string")?;
@@ -90,7 +168,7 @@ fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, 
         Some(text) => match crate::input::id::read(&text) {
             Ok(id) => Some(id.as_u128()),
             Err(_) => {
-                let shown = crate::names::cut(&text, crate::names::MAX_SHOWN_CHARS);
+                let shown = names::cut(&text, names::MAX_SHOWN_CHARS);
                 return Err(PayloadError::TraceId { index, shown });
             }
         },
