@@ -207,6 +207,14 @@ def test_a_programs_own_function_for_json_comes_first(database: psycopg.Connecti
     assert stored_payload(database, queue) == {"x": 1.5}
 
 
+def test_a_job_passes_through_jsonb_only_to_shorten_its_escapes(database: psycopg.Connection, queue: str) -> None:
+    for argument in [{"bb": 1, "a": 2}, "Zoë"]:
+        taking(Any, queue, convert=None).enqueue(database, argument)
+    texts = value(database, 'SELECT array_agg(payload_text ORDER BY "offset") FROM queen.messages(%s)', queue)
+    assert '{"bb": 1, "a": 2}' in texts[0]
+    assert '"Zoë"' in texts[1]
+
+
 @dataclass
 class Created:
     """Has the fields of `Deleted`."""

@@ -44,18 +44,19 @@ const OPTIONS = [
   ...(["transactionId", "deadline", "correlationId", "headers"] as const),
 ];
 
-/** The named arguments of `queen.push`. */
-export type PushArguments = { partition: string } & Partial<Record<keyof typeof ARGUMENT_TYPES, string | undefined>>;
+/** The keys of an item of `queen.push_items`, without its queue and payload. */
+export interface PushArguments {
+  partition: string;
+  transactionId?: string | undefined;
+  /** This is JSON already. */
+  headers?: string | undefined;
+  delaySeconds?: number | undefined;
+  deliverAt?: string | undefined;
+  timerKey?: string | undefined;
+  uniqueUntil?: string | undefined;
+}
 
-const ARGUMENT_TYPES = {
-  partition: "text",
-  transaction_id: "text",
-  headers: "text::jsonb",
-  delay: "text::interval",
-  deliver_at: "text::timestamptz",
-  timer_key: "text",
-  unique_until: "text",
-};
+const PUSH = "SELECT message_id::text AS result FROM queen.push_items($1::text)";
 
 const DEFAULT_PARTITION = "Default";
 const PARTITION_OF_PRIORITY = { urgent: "__URGENT__", normal: DEFAULT_PARTITION, low: "__LOW__" };
@@ -79,18 +80,10 @@ export function storeOf(database: Database): Store {
 class DatabaseStore implements Store {
   constructor(private readonly query: Query) {}
 
-  push(job: AnyJob, bodies: string[], named: PushArguments): Promise<string[]> {
-    const isSingle = bodies.length === 1;
-    const values = [job.queue, isSingle ? bodies.join() : `[${bodies.join()}]`];
-    let rest = "";
-    for (const [name, value] of Object.entries(named) as [keyof PushArguments, string | undefined][]) {
-      if (value !== undefined) rest += `, ${name} => $${values.push(value)}::${ARGUMENT_TYPES[name]}`;
-    }
-    const statement = isSingle
-      ? `SELECT (queen.push($1::text, $2::text::jsonb${rest})).message_id::text AS result`
-      : `SELECT p.message_id::text AS result FROM jsonb_array_elements($2::text::jsonb) WITH ORDINALITY b (body, n),
-                queen.push($1::text, b.body${rest}) p ORDER BY b.n`;
-    return fetchTexts(this.query, statement, values, bodies.length);
+  push(job: AnyJob, bodies: string[], { headers, ...named }: PushArguments): Promise<string[]> {
+    const shared = JSON.stringify({ queue: job.queue, ...named }).slice(0, -1) + (headers ? `,"headers":${headers}` : "");
+    const items = bodies.map((message) => `${shared},"payload":${message}}`);
+    return fetchTexts(this.query, PUSH, [`[${items.join()}]`], bodies.length);
   }
 
   cancel(job: AnyJob, id: string, group: string | undefined): Promise<Cancelled> {
@@ -134,25 +127,25 @@ export function body(job: AnyJob, payload: string, { correlationId }: EnqueueOpt
 
 export function pushArguments(job: AnyJob, options: EnqueueOptions): PushArguments {
   knownOptions("enqueue", options, OPTIONS);
-  const delay = optional("delay", options.delay, seconds);
   const named: PushArguments = {
     partition: partitionOf(job, options),
-    transaction_id: optional("transactionId", options.transactionId, text),
+    transactionId: optional("transactionId", options.transactionId, text),
     headers: headersOf(options),
-    delay: delay === undefined ? undefined : `${delay.toFixed(6)} seconds`,
-    deliver_at: optional("at", options.at, time),
+    delaySeconds: optional("delay", options.delay, seconds),
+    deliverAt: optional("at", options.at, time),
   };
-  if (named.delay && named.deliver_at) throw new TypeError("a job can have only one of `delay` and `at`");
+  const hasDelay = named.delaySeconds !== undefined;
+  if (hasDelay && named.deliverAt) throw new TypeError("a job can have only one of `delay` and `at`");
   const unique = optional("unique", options.unique, text);
   const until = oneOf("uniqueUntil", options.uniqueUntil ?? "settled", ["settled", "started"]);
   if (unique === undefined) {
     if (options.uniqueUntil) throw new TypeError("`uniqueUntil` needs `unique`");
     return named;
   }
-  if (named.delay || named.deliver_at) return { ...named, timer_key: timerKey(named.partition, unique) };
-  if (named.transaction_id)
+  if (hasDelay || named.deliverAt) return { ...named, timerKey: timerKey(named.partition, unique) };
+  if (named.transactionId)
     throw new TypeError("`unique` and `transactionId` can be combined only with `delay` or `at`");
-  return { ...named, transaction_id: unique, unique_until: until };
+  return { ...named, transactionId: unique, uniqueUntil: until };
 }
 
 function partitionOf(job: AnyJob, options: EnqueueOptions): string {

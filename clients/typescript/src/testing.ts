@@ -108,17 +108,17 @@ function recorder(entries: Entry[]): Store {
   const find = (job: AnyJob, id: string) => entries.find((entry) => entry.id === id && entry.job.queue === job.queue);
   return {
     async push(job, bodies, named, options) {
-      const { partition, transaction_id, timer_key, unique_until, delay, deliver_at } = named;
+      const { partition, transactionId, timerKey, uniqueUntil, delaySeconds, deliverAt } = named;
       const identity =
-        (timer_key ?? transaction_id) && JSON.stringify([job.queue, partition, timer_key, transaction_id]);
+        (timerKey ?? transactionId) && JSON.stringify([job.queue, partition, timerKey, transactionId]);
       const isInTheWay = (entry: Entry) =>
         isPending(entry) ||
-        (!timer_key && (!unique_until || (unique_until === "settled" && entry.state === "running")));
+        (!timerKey && (!uniqueUntil || (uniqueUntil === "settled" && entry.state === "running")));
       const twin = identity && entries.find((entry) => entry.identity === identity && isInTheWay(entry));
-      if (twin && !timer_key) return [twin.id];
+      if (twin && !timerKey) return [twin.id];
       if (twin) twin.state = "unknown";
       return bodies.map((body) => {
-        const state = delay || deliver_at ? "scheduled" : "waiting";
+        const state = delaySeconds !== undefined || deliverAt ? "scheduled" : "waiting";
         const id = randomUUID();
         entries.push({ id, job, name: job.name, payload: JSON.parse(body).payload, options, identity, state });
         return id;

@@ -18,6 +18,8 @@ mod job_state;
 mod memory;
 mod panic;
 mod policy;
+#[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
+mod push_item;
 #[cfg(feature = "queuey")]
 pub mod queuey;
 mod schedule;

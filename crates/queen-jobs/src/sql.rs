@@ -10,6 +10,7 @@ use crate::backend::{
 };
 use crate::enqueue::{Connection, Statement};
 use crate::policy::{MAX_PAUSE, Settlement};
+use crate::push_item::{self, Item};
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::json;
@@ -152,15 +153,29 @@ impl Statement {
     /// Returns the SQL and its argument.
     pub(crate) fn sql(&self) -> Result<(String, String), Error> {
         let sql = match self {
-            Self::Push { .. } => {
-                "SELECT p.message_id::text
-                   FROM queen.push($1::json ->> 'queue', ($1::json ->> 'body')::jsonb, $1::json ->> 'partition',
-                                   headers => ($1::json ->> 'headers')::jsonb,
-                                   delay => make_interval(secs => ($1::json ->> 'delay')::float8),
-                                   deliver_at => to_timestamp(($1::json ->> 'deliver_at')::float8),
-                                   timer_key => $1::json ->> 'timer_key',
-                                   transaction_id => $1::json ->> 'transaction_id',
-                                   unique_until => $1::json ->> 'unique_until') p"
+            Self::Push {
+                queue,
+                partition,
+                body,
+                headers,
+                delay,
+                deliver_at,
+                timer_key,
+                transaction_id,
+                unique_until,
+            } => {
+                return Item {
+                    queue,
+                    partition: partition.as_deref(),
+                    payload: body,
+                    headers: headers.as_ref(),
+                    delay_seconds: *delay,
+                    deliver_at: deliver_at.map(push_item::time),
+                    timer_key: timer_key.as_deref(),
+                    transaction_id: transaction_id.as_deref(),
+                    unique_until: *unique_until,
+                }
+                .sql();
             }
             Self::Complete { .. } => {
                 "SELECT (a.success AND NOT a.noop)::text

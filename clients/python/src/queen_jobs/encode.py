@@ -3,15 +3,17 @@
 import dataclasses
 import json
 import re
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import partial
 from typing import Any
 from uuid import UUID
 
 import psycopg
+from psycopg.abc import Dumper
 from psycopg.adapt import PyFormat
 from psycopg.types.json import Jsonb
 
@@ -20,14 +22,17 @@ _STRING_OR_SPECIAL_NUMBER = re.compile(rf"{_STRING}|(NaN|Infinity|\d+(?:\.\d+)?e
 _ESCAPE = re.compile(r"\\ud[89ab]..\\ud[c-f]..|(\\u0000|\\ud[89a-f]..)|\\.")
 
 
-def encode(value: object, connection: object = None) -> str:
-    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none.
+def encoder(connection: object) -> Callable[[object], str]:
+    """Return `encode` for a connection. With psycopg 3, the function chosen with `set_json_dumps` comes first."""
+    if not isinstance(connection, psycopg.BaseConnection):
+        return encode
+    return partial(encode, dumper=connection.adapters.get_dumper(Jsonb, PyFormat.TEXT)(Jsonb, connection))
 
-    On a connection of psycopg 3, the function that the program has chosen with `set_json_dumps` comes first.
-    """
+
+def encode(value: object, dumper: Dumper | None = None) -> str:
+    """Return JSON that `jsonb` accepts. Raise `TypeError` or `ValueError` if there is none."""
     text = None
-    if isinstance(connection, psycopg.BaseConnection):
-        dumper = connection.adapters.get_dumper(Jsonb, PyFormat.TEXT)(Jsonb, connection)
+    if dumper is not None:
         with suppress(TypeError):
             text = bytes(dumper.dump(Jsonb(value)) or b"").decode()
     text = text or json.dumps(_plain(value))

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from .connections import AsyncConnection, Connection, driver_of
 from .cron import Schedule
-from .encode import encode
+from .encode import encode, encoder
 from .policy import seconds
 
 if TYPE_CHECKING:
@@ -29,15 +29,12 @@ PARTITIONS: dict[Priority, str | None] = {"urgent": "__URGENT__", "normal": None
 MAX_TIMER_KEY_BYTES = 512
 
 PUSH = """
-SELECT json_build_array(coalesce(json_agg(p.message_id ORDER BY b.n), '[]'), current_setting('TimeZone'))::text
-  FROM jsonb_to_record(CAST(
+SELECT {result} FROM queen.push_items(CAST(
 $1
-       AS text)::jsonb) o (queue text, bodies jsonb, partition text, headers jsonb, delay float8,
-                           deliver_at timestamptz, timer_key text, transaction_id text, unique_until text),
-       jsonb_array_elements(o.bodies) WITH ORDINALITY b (body, n),
-       queen.push(o.queue, b.body, o.partition, headers => o.headers, delay => make_interval(secs => o.delay),
-                  deliver_at => o.deliver_at, timer_key => o.timer_key, transaction_id => o.transaction_id,
-                  unique_until => o.unique_until) p"""
+       AS text){conversion})"""
+
+ONE_ID = """concat('[["', message_id, '"]]')"""
+IDS_AND_ZONE = "json_build_array(coalesce(json_agg(message_id), '[]'), current_setting('TimeZone'))::text"
 
 CANCEL = """
 SELECT to_json(queen.cancel(o.queue, o.id, o.consumer_group))::text
@@ -153,17 +150,18 @@ def schedule(job: "Job[..., Any]", name: str, cron: str, payload: Mapping[str, A
 def _push_arguments(queue: str, key: str | None, options: Options) -> dict[str, Any]:
     after, at = options.get("after"), options.get("at")
     unique, transaction_id = _text(options.get("unique")), _text(options.get("transaction_id"))
-    arguments = {"queue": queue, "partition": key, "transaction_id": transaction_id, "deliver_at": at}
+    arguments = {"queue": queue, "partition": key, "transactionId": transaction_id, "deliverAt": at}
     if unique is None:
         if options.get("unique_until"):
             raise ValueError("`unique_until` needs `unique`")
     elif after is not None or at is not None:
-        arguments["timer_key"] = timer_key(key, unique)
+        arguments["timerKey"] = timer_key(key, unique)
     elif transaction_id is None:
-        arguments |= {"transaction_id": unique, "unique_until": options.get("unique_until") or "settled"}
+        arguments |= {"transactionId": unique, "uniqueUntil": options.get("unique_until") or "settled"}
     else:
         raise ValueError("`unique` and `transaction_id` can be combined only with `after` or `at`")
-    return {**arguments, "delay": None if after is None else seconds(after)}
+    delay = None if after is None else float(seconds(after))
+    return {name: value for name, value in {**arguments, "delaySeconds": delay}.items() if value is not None}
 
 
 def push(
@@ -178,22 +176,29 @@ def push(
     headers = dict(options.get("headers") or {})
     if deadline := options.get("deadline"):
         headers["x-deadline"] = deadline.isoformat()
-    content = {"bodies": [{**envelope, "payload": payload} for payload in payloads], "headers": headers or None}
     # A program's own function for JSON applies only to the content, and not if `convert` has to read the result.
-    content_json = encode(content, None if job.convert else connection).strip()
-    argument = f"{encode(_push_arguments(job.queue, _partition(job), options))[:-1]},{content_json[1:]}"
+    encode_content = encoder(None if job.convert else connection)
+    shared = encode(_push_arguments(job.queue, _partition(job), options))[:-1]
+    if headers:
+        shared += f',"headers":{encode_content(headers)}'
+    bodies = (encode_content({**envelope, "payload": payload}) for payload in payloads)
+    argument = "[" + ",".join(f'{shared},"payload":{body}}}' for body in bodies) + "]"
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: convert(recorder.push(job, argument)))
 
-    def read(result: tuple[list[str], str]) -> T:
-        ids, zone = result
-        at = options.get("at")
-        if isinstance(at, datetime) and at.utcoffset() is None:
-            logger.warning("`at` of the job `%s` has no time zone, so the session's was used: %s", job.name, zone)
-        return convert([UUID(job_id) for job_id in ids])
+    at = options.get("at")
+    lacks_zone = isinstance(at, datetime) and at.utcoffset() is None
 
-    return driver.fetch(PUSH, argument, read)
+    def read(result: list[Any]) -> T:
+        if lacks_zone:
+            logger.warning("`at` of the job `%s` has no time zone, so the session's was used: %s", job.name, result[1])
+        return convert([UUID(job_id) for job_id in result[0]])
+
+    # Escapes suit every client encoding, but take up to three times the bytes. `jsonb` turns them into characters.
+    conversion = "::jsonb::text" if "\\u" in argument else ""
+    statement = PUSH.format(result=IDS_AND_ZONE if lacks_zone or len(payloads) != 1 else ONE_ID, conversion=conversion)
+    return driver.fetch(statement, argument, read)
 
 
 @overload

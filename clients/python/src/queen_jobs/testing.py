@@ -130,32 +130,32 @@ class Jobs(list[CapturedJob]):
 
     def push(self, job: Job[..., Any], argument: str) -> list[UUID]:
         """Keep jobs as the database would. `enqueue` calls this."""
-        call = json.loads(argument, object_pairs_hook=_ordered_like_jsonb)
-        return [self._add(job, call, body) for body in call["bodies"]]
+        return [self._add(job, item) for item in json.loads(argument, object_pairs_hook=_ordered_like_jsonb)]
 
-    def _add(self, job: Job[..., Any], call: dict[str, Any], body: dict[str, Any]) -> UUID:
+    def _add(self, job: Job[..., Any], call: dict[str, Any]) -> UUID:
+        body = call["payload"]
         job_id = uuid4()
         unique: tuple[str, ...] | None = None
-        transaction_id = (call["queue"], call["partition"] or "Default", call["transaction_id"])
-        if call.get("timer_key"):
-            unique = (call["queue"], call["timer_key"])
+        transaction_id = (call["queue"], call.get("partition") or "Default", call.get("transactionId", ""))
+        if call.get("timerKey"):
+            unique = (call["queue"], call["timerKey"])
             self[:] = [other for other in self if other._unique != unique]
-        elif call.get("unique_until"):
+        elif call.get("uniqueUntil"):
             unique = transaction_id
             if waiting := [other.id for other in self if other._unique == unique]:
                 return waiting[0]
-        elif call["transaction_id"] and self._transaction_ids.setdefault(transaction_id, job_id) != job_id:
+        elif call.get("transactionId") and self._transaction_ids.setdefault(transaction_id, job_id) != job_id:
             return self._transaction_ids[transaction_id]
         priority = job.options.get("priority") or job.priority
         captured = CapturedJob(
             name=job.name,
             payload=body["payload"],
             queue=call["queue"],
-            key=call["partition"] if priority == "normal" else None,
+            key=call.get("partition") if priority == "normal" else None,
             priority=priority,
-            after=None if call["delay"] is None else timedelta(seconds=call["delay"]),
-            at=call["deliver_at"] and datetime.fromisoformat(call["deliver_at"]),
-            headers=call["headers"] or {},
+            after=timedelta(seconds=call["delaySeconds"]) if "delaySeconds" in call else None,
+            at=datetime.fromisoformat(call["deliverAt"]) if "deliverAt" in call else None,
+            headers=call.get("headers", {}),
             correlation_id=body.get("correlation_id"),
             id=job_id,
             job=job,
