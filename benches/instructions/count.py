@@ -13,6 +13,8 @@ PUSH = {
     1: """SELECT queen.push('q', '{"order": 1}')""",
     100: """SELECT count(*) FROM queen.push_many('q', array_fill('{"order": 1}'::jsonb, '{100}'))""",
 }
+PUSH_ITEMS = "SELECT count(*) FROM queen.push_items('[{items}]')"
+ITEM = '{"queue": "q", "payload": {"order": 1}}'
 POP = "SELECT lease_id FROM queen.pop('q', batch => {batch}, lease_seconds => 3600) LIMIT 1"
 
 
@@ -51,6 +53,8 @@ class Cluster:
             f"pop and ack, {batch}": f"SELECT 1 / queen.ack_lease(lease_id) FROM ({POP.format(batch=batch)}) p"
             for batch in PUSH
         }
+        if "queen_push_items" in self.backend(["SELECT prosrc FROM pg_proc WHERE proname = 'push_items'"]):
+            calls |= {f"push_items, {batch}": PUSH_ITEMS.format(items=",".join([ITEM] * batch)) for batch in PUSH}
         script = []
         for n, call in enumerate(calls.values()):
             # The first calls fill the caches. Callgrind writes a file whenever pg_backend_pid() is called.
@@ -75,14 +79,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("builds", nargs="+", type=Path, help="the bin folder of a PostgreSQL with queen installed")
     rows: dict[str, list[int]] = {}
-    for build in parser.parse_args().builds:
+    builds = parser.parse_args().builds
+    for build in builds:
         with tempfile.TemporaryDirectory(prefix="queen-instructions-") as folder:
             cluster = Cluster(build.resolve(), Path(folder))
             for kind, parallel in (("parallel", "all"), ("ordered", "none")):
                 for call, instructions in cluster.count(parallel).items():
                     rows.setdefault(f"{kind}: {call}", []).append(instructions)
     for name, (first, *others) in rows.items():
-        print(f"{name:28}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
+        if 1 + len(others) == len(builds):
+            print(f"{name:28}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
 
 
 if __name__ == "__main__":

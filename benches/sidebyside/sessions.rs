@@ -57,17 +57,17 @@ impl Producer {
                 client.execute(statement, &[&payloads[0], &partition]).await?
             }
             _ if due.len() == 1 => client.execute(&self.single_push, &[&payloads[0]]).await?,
-            (System::Queen, Push::ManyAsText) => {
+            (System::Queen, Push::ManyAsText | Push::Batch) => {
                 let items = payloads.iter().map(|payload| format!(r#"{{"queue":"q","payload":{payload}}}"#));
                 client.execute(statement, &[&json_array(items)]).await?
             }
-            (System::Queen, Push::ManyToPartitions) => {
+            (System::Queen, Push::ManyToPartitions | Push::BatchToPartitions) => {
                 let items = payloads.iter().zip(partitions).map(|(payload, partition)| {
                     format!(r#"{{"queue":"q","partition":"{partition}","payload":{payload}}}"#)
                 });
                 client.execute(statement, &[&json_array(items)]).await?
             }
-            (_, Push::ManyToPartitions) => {
+            (_, Push::ManyToPartitions | Push::BatchToPartitions) => {
                 client.execute(statement, &[&payloads, &partitions.collect::<Vec<_>>()]).await?
             }
             _ => client.execute(statement, &[&payloads]).await?,

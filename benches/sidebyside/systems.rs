@@ -22,6 +22,10 @@ pub enum Push {
     ManyAsText,
     /// Each message has another partition. The other systems store it as a key.
     ManyToPartitions,
+    /// As `ManyAsText`, but queen stores the messages during the call.
+    Batch,
+    /// As `ManyToPartitions`, but queen stores the messages during the call.
+    BatchToPartitions,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,31 +90,32 @@ impl System {
 
     /// `$1` has the payloads, and `$2` their partitions. The statement returns an id for each message.
     pub fn push_sql(self, push: Push) -> &'static str {
-        use Push::{Many, ManyAsText, ManyToPartitions, OneToPartition};
+        use Push::{Batch, BatchToPartitions, Many, ManyAsText, ManyToPartitions, OneToPartition};
         use System::{Insert, JobTable, Pgmq, Pgq, Queen};
         match (self, push) {
             (Queen, OneToPartition) => "SELECT message_id FROM queen.push('q', $1::text::jsonb, $2)",
             (Queen, Many) => "SELECT message_id FROM queen.push_many('q', $1::text[]::jsonb[])",
-            (Queen, ManyAsText | ManyToPartitions) => "SELECT message_id FROM queen.push_batch($1::text::json)",
+            (Queen, ManyAsText | ManyToPartitions) => "SELECT message_id FROM queen.push_items($1)",
+            (Queen, Batch | BatchToPartitions) => "SELECT message_id FROM queen.push_batch($1::text::json)",
             (Queen, _) => "SELECT message_id FROM queen.push('q', $1::text::jsonb)",
 
-            (JobTable | Insert, Many | ManyAsText) => {
+            (JobTable | Insert, Many | ManyAsText | Batch) => {
                 "INSERT INTO q (payload) SELECT unnest($1::text[]::jsonb[]) RETURNING id"
             }
-            (JobTable | Insert, ManyToPartitions) => {
+            (JobTable | Insert, ManyToPartitions | BatchToPartitions) => {
                 "INSERT INTO q (payload, key) SELECT unnest($1::text[]::jsonb[]), unnest($2::text[]) RETURNING id"
             }
             (JobTable | Insert, _) => "INSERT INTO q (payload) VALUES ($1::text::jsonb) RETURNING id",
 
-            (Pgmq, Many | ManyAsText) => "SELECT pgmq.send_batch('q', $1::text[]::jsonb[])",
-            (Pgmq, ManyToPartitions) => {
+            (Pgmq, Many | ManyAsText | Batch) => "SELECT pgmq.send_batch('q', $1::text[]::jsonb[])",
+            (Pgmq, ManyToPartitions | BatchToPartitions) => {
                 "SELECT pgmq.send_batch('q', $1::text[]::jsonb[],
                                         ARRAY(SELECT jsonb_build_object('x-pgmq-group', unnest($2::text[]))))"
             }
             (Pgmq, _) => "SELECT pgmq.send('q', $1::text::jsonb)",
 
-            (Pgq, Many | ManyAsText) => "SELECT pgq.insert_event('q', 'e', unnest($1::text[]))",
-            (Pgq, ManyToPartitions) => {
+            (Pgq, Many | ManyAsText | Batch) => "SELECT pgq.insert_event('q', 'e', unnest($1::text[]))",
+            (Pgq, ManyToPartitions | BatchToPartitions) => {
                 "SELECT pgq.insert_event('q', 'e', unnest($1::text[]), unnest($2::text[]), NULL, NULL, NULL)"
             }
             (Pgq, _) => "SELECT pgq.insert_event('q', 'e', $1)",
