@@ -7,7 +7,7 @@ use queen_core::envelope::{KeyRing, is_envelope};
 use queen_core::input::{self, duration, number, text, time};
 use queen_core::options::{Mode, QueueOptions};
 use queen_core::segment::{EncodeOptions, NewFrame, Segment, encode, frame};
-use queen_core::{id, names, payload};
+use queen_core::{id, jsonb, names, payload};
 
 /// Reads any bytes as a segment. Reading all frames and reading a single one must give the same result.
 ///
@@ -152,4 +152,18 @@ pub fn typed(data: &[u8]) {
         assert_eq!(input::id::read(&found.to_string()), Ok(found));
     }
     _ = (number::integer_of_json(&typed), input::flag::read(&typed));
+}
+
+/// Reads any bytes as a stored jsonb, and as JSON text. Only valid JSON gets a stored form, and the text of that form
+/// must restore it.
+pub fn jsonb(data: &[u8]) {
+    _ = jsonb::to_text(data);
+    let Ok(text) = std::str::from_utf8(data) else { return };
+    let Some(stored) = jsonb::from_text(text) else { return };
+    assert!(payload::check_json(text, usize::MAX).is_ok(), "{text}");
+    // The stored form can exceed the limit of size.
+    if text.len() < 100_000 {
+        let written = String::from_utf8(jsonb::to_text(&stored).expect("a text")).expect("UTF-8");
+        assert_eq!(jsonb::from_text(&written), Some(stored), "{text}");
+    }
 }

@@ -53,6 +53,13 @@ fn arguments_of<'a, A: Arguments<'a>>(_: fn(&'a Call, A) -> Result<Datum>) -> Ve
 
 export!(queen_declared_arguments => Reads declared_arguments);
 
+export!(queen_slow_jsonb_conversions => Nothing slow_jsonb_conversions);
+
+/// Only a test calls this function.
+fn slow_jsonb_conversions(call: &Call, _: NoArguments) -> Result<Datum> {
+    Ok(call.value(Value::Int8(crate::pg::jsonb::slow_conversions())))
+}
+
 export!(queen_begin_update => Nothing begin_update);
 
 /// Tells the update script the version of this library. The background work, which has waited for the update, starts

@@ -1,6 +1,7 @@
 //! Converts values between Rust and PostgreSQL.
 #![allow(unsafe_code)]
 
+use crate::pg::jsonb;
 use pgrx::pg_sys::{self, Datum};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
@@ -41,7 +42,7 @@ impl Value<'_> {
             }
             Value::Text(s) => varlena(s.as_bytes()),
             Value::Bytes(b) => varlena(b),
-            Value::Jsonb(text) => return parse_jsonb(text),
+            Value::Jsonb(text) => return jsonb::parse(text),
             Value::Raw(d) => d,
         })
     }
@@ -81,6 +82,7 @@ impl Value<'_> {
 
 /// A buffer for those values of a row that PostgreSQL passes by reference. One buffer for all values of a row saves
 /// allocations. Datums that point into a `RowBuffer` are valid only as long as it exists.
+#[derive(Default)]
 pub(super) struct RowBuffer {
     // The buffer consists of `u64`s instead of bytes, so that each column value in it is aligned to 8 bytes.
     words: Vec<u64>,
@@ -94,19 +96,31 @@ const MAX_VARLENA_BYTES: usize = (1 << 30) - 1 - HEADER;
 
 impl RowBuffer {
     pub fn for_row(row: &[Value<'_>]) -> Self {
+        Self { words: vec![0; Self::words_for(row)], used: 0 }
+    }
+
+    /// Makes room for another row. The datums of the last one become invalid.
+    pub fn reuse_for(&mut self, row: &[Value<'_>]) {
+        self.words.resize(Self::words_for(row).max(self.words.len()), 0);
+        self.used = 0;
+    }
+
+    fn words_for(row: &[Value<'_>]) -> usize {
         let words = row.iter().map(|value| match value {
             Value::Uuid(_) => 2,
             Value::Text(s) => (HEADER + s.len()).div_ceil(8),
             Value::Bytes(b) => (HEADER + b.len()).div_ceil(8),
             _ => 0,
         });
-        Self { words: vec![0; words.sum()], used: 0 }
+        words.sum()
     }
 
     /// Returns a value's datum. Copies a uuid, a text or bytes into the buffer, because the datum of such a value is a
     /// pointer.
+    #[inline]
     pub fn datum(&mut self, value: Value<'_>) -> Option<Datum> {
         match value {
+            Value::Null => None,
             Value::Uuid(id) => Some(self.uuid(id)),
             Value::Text(s) => Some(self.varlena(s.as_bytes())),
             Value::Bytes(b) => Some(self.varlena(b)),
@@ -151,32 +165,9 @@ impl RowBuffer {
     }
 }
 
-fn varlena(bytes: &[u8]) -> Datum {
+pub(super) fn varlena(bytes: &[u8]) -> Datum {
     // SAFETY: PostgreSQL reads only within the slice. If `bytes` is longer than 1 GiB, `palloc` raises an error.
     unsafe { Datum::from(pg_sys::cstring_to_text_with_len(bytes.as_ptr().cast(), bytes.len() as i32)) }
-}
-
-/// Parses JSON text. Returns `None` if jsonb cannot represent the text, because it contains `\u0000`, a lone surrogate,
-/// a number out of range, or too many nesting levels.
-fn parse_jsonb(text: &str) -> Option<Datum> {
-    let c = std::ffi::CString::new(text).ok()?;
-    pgrx::PgTryBuilder::new(|| {
-        // SAFETY: `jsonb_in` reads a C string and allocates its result. `jsonb_in` changes no data, so its errors can
-        // be caught without a subtransaction.
-        unsafe { pgrx::direct_function_call_as_datum(pg_sys::jsonb_in, &[Some(Datum::from(c.as_ptr()))]) }
-    })
-    .catch_others(|cause| match &cause {
-        pgrx::pg_sys::panic::CaughtError::PostgresError(e)
-            if matches!(
-                e.sql_error_code(),
-                pgrx::PgSqlErrorCode::ERRCODE_QUERY_CANCELED | pgrx::PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN
-            ) =>
-        {
-            cause.rethrow()
-        }
-        _ => None,
-    })
-    .execute()
 }
 
 /// Returns the bytes of a varlena datum, after fetching them from TOAST and decompressing them if necessary. The

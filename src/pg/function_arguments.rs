@@ -7,8 +7,8 @@
 
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::datum::{Value, bytes_of, uuid_of};
+use crate::pg::jsonb;
 use pgrx::pg_sys::{self, Datum, NullableDatum, Oid};
-use std::ffi::CStr;
 
 /// Declares a struct with the arguments of a SQL function, in the order of the SQL declaration.
 ///
@@ -210,14 +210,8 @@ pub struct Jsonb<'a>(pub &'a str);
 impl<'a> ArgumentType<'a> for Jsonb<'a> {
     const SQL_NAME: &'static str = "jsonb";
     unsafe fn from_datum(datum: Datum) -> Result<Self> {
-        // SAFETY: the caller guarantees that `datum` is a jsonb. The text from `JsonbToCString` stays valid until the
-        // SQL function call ends.
-        unsafe {
-            let jsonb = pg_sys::pg_detoast_datum(datum.cast_mut_ptr()).cast::<pg_sys::Jsonb>();
-            let size = pgrx::varlena::varsize_any_exhdr(jsonb.cast());
-            let text = pg_sys::JsonbToCString(std::ptr::null_mut(), &mut (*jsonb).root, size as i32);
-            utf8(CStr::from_ptr(text).to_bytes()).map(Jsonb)
-        }
+        // SAFETY: the caller guarantees that `datum` is a jsonb. Its text stays valid until the SQL function call ends.
+        utf8(unsafe { jsonb::text_of(datum) }).map(Jsonb)
     }
 }
 

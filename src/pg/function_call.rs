@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::datum::Value;
+use crate::pg::datum::{RowBuffer, Value};
 use crate::pg::error::raise;
 use crate::pg::function_arguments::Arguments;
 use crate::pg::memory_context::TemporaryContext;
@@ -100,7 +100,7 @@ impl Call {
 
     /// Builds a row of the composite type that the SQL function is declared to return.
     pub fn row(&self, values: &[Value<'_>]) -> Datum {
-        // SAFETY: `desc` describes the SQL function's result type, and `split()` checks the number of columns.
+        // SAFETY: `desc` describes the SQL function's result type, and `Columns::set` checks the number of columns.
         unsafe {
             let mut desc: pg_sys::TupleDesc = std::ptr::null_mut();
             let class = pg_sys::get_call_result_type(self.fcinfo, std::ptr::null_mut(), &mut desc);
@@ -108,8 +108,9 @@ impl Call {
                 pgrx::error!("the function is not declared to return a row");
             }
             let desc = pg_sys::BlessTupleDesc(desc);
-            let (mut datums, mut nulls) = split(values, (*desc).natts as usize);
-            let tuple = pg_sys::heap_form_tuple(desc, datums.as_mut_ptr(), nulls.as_mut_ptr());
+            let mut columns = Columns::new((*desc).natts as usize);
+            columns.set(values);
+            let tuple = pg_sys::heap_form_tuple(desc, columns.datums.as_mut_ptr(), columns.nulls.as_mut_ptr());
             pg_sys::HeapTupleHeaderGetDatum((*tuple).t_data)
         }
     }
@@ -120,29 +121,40 @@ impl Call {
         unsafe {
             pg_sys::InitMaterializedSRF(self.fcinfo, 0);
             let info = (*self.fcinfo).resultinfo.cast::<pg_sys::ReturnSetInfo>();
-            Rows { store: (*info).setResult, desc: (*info).setDesc, row_memory: TemporaryContext::new() }
+            let (store, desc) = ((*info).setResult, (*info).setDesc);
+            Rows { store, desc, columns: Columns::new((*desc).natts as usize), row_memory: TemporaryContext::new() }
         }
     }
 }
 
-/// Splits a row into datums and NULL flags, which PostgreSQL expects in two arrays.
-fn split(values: &[Value<'_>], columns: usize) -> (Vec<Datum>, Vec<bool>) {
-    assert_eq!(values.len(), columns, "the row and the declared type must have the same number of columns");
-    let mut datums = vec![Datum::null(); columns];
-    let mut nulls = vec![false; columns];
-    for (i, v) in values.iter().enumerate() {
-        match v.datum() {
-            Some(d) => datums[i] = d,
-            None => nulls[i] = true,
+/// A row as datums and NULL flags, which PostgreSQL expects in two arrays.
+struct Columns {
+    datums: Vec<Datum>,
+    nulls: Vec<bool>,
+    buffer: RowBuffer,
+}
+
+impl Columns {
+    fn new(count: usize) -> Columns {
+        Columns { datums: vec![Datum::null(); count], nulls: vec![false; count], buffer: RowBuffer::default() }
+    }
+
+    fn set(&mut self, values: &[Value<'_>]) {
+        let count = self.datums.len();
+        assert_eq!(values.len(), count, "the row and the declared type must have the same number of columns");
+        self.buffer.reuse_for(values);
+        for ((datum, is_null), value) in self.datums.iter_mut().zip(&mut self.nulls).zip(values) {
+            let converted = self.buffer.datum(*value);
+            (*datum, *is_null) = (converted.unwrap_or(Datum::null()), converted.is_none());
         }
     }
-    (datums, nulls)
 }
 
 pub struct Rows {
     store: *mut pg_sys::Tuplestorestate,
     desc: pg_sys::TupleDesc,
-    /// Holds the values of one result row until PostgreSQL has copied them into the tuple store.
+    columns: Columns,
+    /// Holds the jsonb values of one result row until PostgreSQL has copied them into the tuple store.
     row_memory: TemporaryContext,
 }
 
@@ -153,7 +165,8 @@ impl Rows {
         // SAFETY: the tuple store and its descriptor live until the SQL function returns, and the store copies the
         // values.
         self.row_memory.run(|| unsafe {
-            let (mut datums, mut nulls) = split(values, (*self.desc).natts as usize);
+            self.columns.set(values);
+            let Columns { datums, nulls, .. } = &mut self.columns;
             pg_sys::tuplestore_putvalues(self.store, self.desc, datums.as_mut_ptr(), nulls.as_mut_ptr());
         });
     }

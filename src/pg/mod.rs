@@ -17,6 +17,7 @@ pub mod hint_times;
 pub mod index_scan;
 pub mod invalidation;
 pub mod json_path;
+pub mod jsonb;
 mod latch;
 pub mod lock_timeout;
 mod memory_context;

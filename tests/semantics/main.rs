@@ -54,6 +54,7 @@ mod idle_groups;
 mod invalid_keys;
 mod job_lists;
 mod job_state;
+mod jsonb;
 mod lease;
 mod limits;
 mod message_life;

@@ -23,6 +23,7 @@ pub mod headers;
 pub mod id;
 pub mod input;
 pub mod job_queue;
+pub mod jsonb;
 pub mod lease_keys;
 pub mod limits;
 pub mod mask;

@@ -113,3 +113,14 @@ fn typed() {
     ];
     run(bodies::typed, &seeds.map(|seed| seed.as_bytes().to_vec()));
 }
+
+#[test]
+fn jsonb() {
+    let texts = [
+        r#"{"id":10000,"a":[true,false,null,{},[]],"total":-0.00012340,"b":{"é":"x"}}"#,
+        r#"["\"\\\/\b\f\n\r\t\u0001\u00e9\ud83d\ude00"]"#,
+        "-12345.678",
+    ];
+    let stored = texts.map(|text| queen_core::jsonb::from_text(text).unwrap());
+    run(bodies::jsonb, &[texts.map(|text| text.as_bytes().to_vec()), stored].concat());
+}
