@@ -231,31 +231,40 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
     let opener = Opener::new();
     let mut out = String::with_capacity(4096);
     out.push('[');
-    each_message(batches, |batch, offset, created_at, frame| {
-        out.push_str(if out.len() > 1 { ",{\"partition\":" } else { "{\"partition\":" });
-        push_string(&mut out, &batch.partition.name);
-        out.push_str(",\"partition_id\":");
-        push_id(&mut out, Some(batch.partition.id));
-        _ = write!(out, ",\"offset\":{offset},\"message_id\":");
-        push_id(&mut out, Some(frame.id));
-        out.push_str(",\"transaction_id\":");
-        match frame.transaction_id {
-            Some(transaction_id) => push_string(&mut out, transaction_id),
-            None => push_id(&mut out, Some(frame.id)),
+    for batch in batches {
+        let mut start = String::from("{\"partition\":");
+        push_string(&mut start, &batch.partition.name);
+        start.push_str(",\"partition_id\":");
+        push_id(&mut start, Some(batch.partition.id));
+        start.push_str(",\"offset\":");
+        for segment in &batch.segments {
+            let (created_at, attempt) = (iso(segment.created_at), batch.attempt);
+            let end = format!(",\"created_at\":\"{created_at}\",\"delivery_attempt\":{attempt},\"failures\":");
+            segment_cache::each_frame(batch.partition.pid, segment, batch.first, batch.last, |offset, frame| {
+                if out.len() > 1 {
+                    out.push(',');
+                }
+                out.push_str(&start);
+                _ = write!(out, "{offset}");
+                let mut buffer = [0; 36];
+                let id = id::write(frame.id, &mut buffer);
+                out.extend([",\"message_id\":\"", id, "\",\"transaction_id\":"]);
+                match frame.transaction_id {
+                    Some(transaction_id) => push_string(&mut out, transaction_id),
+                    None => out.extend(["\"", id, "\""]),
+                }
+                let (payload, _) = opener.open(frame.payload, frame.encrypted)?;
+                let headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok()).unwrap_or("null");
+                out.extend([",\"payload\":", &payload, ",\"headers\":", headers, &end]);
+                if offset == batch.first {
+                    _ = write!(out, "{}}}", batch.failures);
+                } else {
+                    out.push_str("0}");
+                }
+                Ok(())
+            })?;
         }
-        out.push_str(",\"payload\":");
-        out.push_str(&opener.open(frame.payload, frame.encrypted)?.0);
-        out.push_str(",\"headers\":");
-        out.push_str(frame.headers.and_then(|h| std::str::from_utf8(h).ok()).unwrap_or("null"));
-        let failures = if offset == batch.first { batch.failures } else { 0 };
-        _ = write!(
-            out,
-            ",\"created_at\":\"{}\",\"delivery_attempt\":{},\"failures\":{failures}}}",
-            iso(created_at),
-            batch.attempt
-        );
-        Ok(())
-    })?;
+    }
     out.push(']');
     Ok(out)
 }

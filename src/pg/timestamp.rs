@@ -1,6 +1,7 @@
 //! Reads and writes timestamps as text.
 #![allow(unsafe_code)]
 
+use crate::pg::clock;
 use crate::pg::datum::Value;
 use pgrx::pg_sys::{self, Datum};
 
@@ -28,6 +29,10 @@ pub fn midnight(micros: i64) -> i64 {
 /// Formats a timestamp as ISO 8601 in UTC with six fractional digits, for compatibility with the broker Queen MQ.
 pub fn iso(micros: i64) -> String {
     use pgrx::datum::{TimestampWithTimeZone, ToIsoString};
+    // Pops format a time for each segment, and PostgreSQL would look up the zone each time.
+    if let Some(text) = queen_core::iso_time::format(micros.saturating_add(clock::EPOCH_SHIFT)) {
+        return text;
+    }
     let text = TimestampWithTimeZone::try_from(micros).ok().and_then(|t| t.to_iso_string_with_timezone("UTC").ok());
     let Some(text) = text else { return String::new() };
     let text = text.trim_end_matches("+00:00").trim_end_matches("+00");

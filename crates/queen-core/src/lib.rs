@@ -22,6 +22,7 @@ pub mod fingerprint;
 pub mod headers;
 pub mod id;
 pub mod input;
+pub mod iso_time;
 pub mod job_queue;
 pub mod jsonb;
 pub mod lease_keys;
