@@ -55,6 +55,7 @@ mod invalid_keys;
 mod job_lists;
 mod job_state;
 mod jsonb;
+mod late_ids;
 mod lease;
 mod limits;
 mod message_life;

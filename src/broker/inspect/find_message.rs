@@ -1,6 +1,7 @@
 //! Finds messages by their transaction id, the text by which queen recognises a repeated push. A search for a message
 //! is equally fast in small and in large partitions.
 
+use crate::broker::inspect::late_ids;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
@@ -63,7 +64,10 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
         && let Some(time) = id::unix_micros(message_id)
     {
         let time = clock::from_unix(time);
-        offsets.extend(segment::find_by_id(tables, pid, message_id, time, time + MAX_DELAY_TO_FIND_BY_TIME)?);
+        match segment::find_by_id(tables, pid, message_id, time, time + MAX_DELAY_TO_FIND_BY_TIME)? {
+            Some(offset) => offsets.push(offset),
+            None => offsets.extend(late_ids::find_in_block(tables, pid, message_id)?),
+        }
     }
     offsets.sort_unstable();
     offsets.dedup();

@@ -2,7 +2,7 @@
 //! avoid deadlocks, partitions are locked in order of tenant, queue name and partition name.
 
 use crate::broker::consume::delivery_hints::{self, Appended};
-use crate::broker::inspect::find_message;
+use crate::broker::inspect::{find_message, late_ids};
 use crate::broker::position::Consumer;
 use crate::broker::produce::encryption;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
@@ -419,12 +419,10 @@ impl Writer<'_> {
         for (part, written_at) in split(&frames).into_iter().zip(created_at..) {
             let data = encode(part, &settings::encode_options())?;
             segment::insert(tables, partition.pid, offset, part.len(), written_at, &data);
+            late_ids::insert(tables, partition.pid, offset, part.iter().map(|frame| frame.id), written_at);
             for frame in part {
                 if let Some(explicit) = frame.transaction_id {
                     transaction_id::insert(tables, partition.pid, transaction_hash(explicit), offset);
-                }
-                if !find_message::is_found_by_time(frame.id, written_at) {
-                    transaction_id::insert(tables, partition.pid, transaction_hash(&id::format(frame.id)), offset);
                 }
                 if let Some(&at) = fresh.get((offset - before.offset - 1) as usize) {
                     results[at] =

@@ -4,7 +4,7 @@
 //! Also drops empty partitions, so that they do not pile up in queues with a partition per customer or job. If a client
 //! pushes to a dropped partition, the push creates a partition with the same name and a new id.
 
-use crate::broker::inspect::find_message;
+use crate::broker::inspect::late_ids;
 use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
 use crate::error::Result;
@@ -16,8 +16,6 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
 use crate::tables::{segment, subscription, transaction_id};
-use queen_core::id;
-use queen_core::segment::transaction_hash;
 use std::cell::LazyCell;
 
 /// Maximum number of segments (rows of stored messages) that one call of [`trim`] deletes from a partition.
@@ -135,12 +133,10 @@ fn trim(
         // Damaged messages cannot be read, so their entries in the lookup table `transaction_id` stay, which is
         // harmless.
         if let Ok(parsed) = stored.parse() {
+            late_ids::delete(tables, &stored, &parsed);
             for i in 0..parsed.len() {
-                let offset = stored.base + i as i64;
-                let late = parsed.id(i).filter(|&id| !find_message::is_found_by_time(id, stored.created_at));
-                let of_id = late.map(|message_id| transaction_hash(&id::format(message_id)));
-                for hash in parsed.hash(i).filter(|&hash| hash != 0).into_iter().chain(of_id) {
-                    transaction_id::delete(tables, partition.pid, hash, offset);
+                if let Some(hash) = parsed.hash(i).filter(|&hash| hash != 0) {
+                    transaction_id::delete(tables, partition.pid, hash, stored.base + i as i64);
                 }
             }
         }
