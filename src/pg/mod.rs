@@ -7,6 +7,7 @@ pub mod clock;
 pub mod consumer_times;
 pub mod database;
 pub mod datum;
+mod direct_writer;
 pub mod error;
 pub mod extension_version;
 pub mod function_arguments;

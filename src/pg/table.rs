@@ -4,10 +4,11 @@
 #![allow(unsafe_code)]
 
 use crate::pg::datum::{RowBuffer, Value};
-use crate::pg::row::{IfLocked, Lock, Strength, Tid, block_of};
+use crate::pg::direct_writer::DirectWriter;
+use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use crate::pg::scan_state::ScanState;
 use crate::pg::table_layout::{LAYOUTS, Layout};
-use crate::pg::table_writer::{Insertion, TableWriter, has_row_triggers};
+use crate::pg::table_writer::{Insertion, TableWriter, has_row_triggers, refuse_unsupported};
 use pgrx::pg_sys::{self, Datum};
 use std::cell::{OnceCell, RefCell};
 
@@ -22,6 +23,7 @@ pub struct Table {
     columns: usize,
     /// PostgreSQL's data structures of finished index scans, kept so that later scans of the same index can reuse them.
     idle: RefCell<Vec<ScanState>>,
+    direct: OnceCell<Option<DirectWriter>>,
     writer: OnceCell<TableWriter>,
 }
 
@@ -50,6 +52,7 @@ impl Table {
                 indexes: layout.indexes.iter().map(|_| OnceCell::new()).collect(),
                 columns,
                 idle: RefCell::default(),
+                direct: OnceCell::new(),
                 writer: OnceCell::new(),
             }
         }
@@ -72,6 +75,19 @@ impl Table {
         self.idle.borrow_mut().push(scan);
     }
 
+    /// Returns `None` if the table needs [`Self::writer`].
+    fn direct(&self) -> Option<&DirectWriter> {
+        let open = || {
+            let indexes: Vec<_> = (0..self.indexes.len()).map(|n| self.index(n)).collect();
+            // SAFETY: the table and its indexes stay open and locked until this `Table` is dropped.
+            unsafe {
+                refuse_unsupported(self.rel, self.layout.columns);
+                DirectWriter::new(self.rel, &indexes)
+            }
+        };
+        self.direct.get_or_init(open).as_ref()
+    }
+
     fn writer(&self) -> &TableWriter {
         // SAFETY: the table stays open and locked as long as its `TableWriter` exists, because `Table::drop` drops the
         // writer before it closes the table.
@@ -89,6 +105,19 @@ impl Table {
         self.put(row, Insertion::NextState).0
     }
 
+    /// Replaces a row that no other transaction can change meanwhile. Any column may differ.
+    pub fn replace(&self, tid: Tid, row: &[Value<'_>]) {
+        let Some(direct) = self.direct() else {
+            self.insert_next_state(row);
+            return self.delete(tid);
+        };
+        // SAFETY: callers pass a row of this table, and values with the types of the table's columns.
+        self.with_values(row, |values| unsafe {
+            pg_sys::CommandCounterIncrement();
+            direct.update(tid, direct.row(values));
+        });
+    }
+
     /// Updates a row within its page (a HOT update). The caller must have locked the row, and must not change an
     /// indexed column. Does nothing and returns `false` if the row's page has no space for the new version, or if the
     /// table has row triggers. If a row cannot be updated in place, the caller must delete it and insert a new one.
@@ -99,10 +128,15 @@ impl Table {
                 return false;
             }
             self.with_values(row, |values| {
-                let has_room = self.writer().size_of(values) <= Page::pin(self.rel, tid).free_space();
+                let direct = self.direct().map(|direct| (direct, direct.row(values)));
+                let size = direct.as_ref().map_or_else(|| self.writer().size_of(values), |(_, row)| row.size());
+                let has_room = size <= Page::pin(self.rel, tid).free_space();
                 if has_room {
                     pg_sys::CommandCounterIncrement();
-                    self.writer().update(tid, values);
+                    match direct {
+                        Some((direct, row)) => direct.update(tid, row),
+                        None => self.writer().update(tid, values),
+                    }
                 }
                 has_room
             })
@@ -125,8 +159,14 @@ impl Table {
     }
 
     fn put(&self, row: &[Value<'_>], insertion: Insertion) -> (Tid, bool) {
+        let direct = if matches!(insertion, Insertion::IfUnique(_)) { None } else { self.direct() };
         // SAFETY: the new row's values have the types of the table's columns, and stay valid during the insert.
-        self.with_values(row, |values| unsafe { self.writer().insert(values, insertion) })
+        self.with_values(row, |values| unsafe {
+            match direct {
+                Some(direct) => (direct.insert(direct.row(values), matches!(insertion, Insertion::NextState)), true),
+                None => self.writer().insert(values, insertion),
+            }
+        })
     }
 
     fn with_values<T>(&self, row: &[Value<'_>], write: impl FnOnce(&[Option<Datum>]) -> T) -> T {
@@ -152,11 +192,34 @@ impl Table {
         }
     }
 
-    /// Deletes a row, unless another transaction has locked or deleted it.
-    pub fn delete_unless_locked(&self, tid: Tid) {
-        if self.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held {
-            self.delete(tid);
+    /// Deletes a row. Returns `false` if it is gone, or if another transaction has locked it or not committed it yet.
+    pub fn delete_unless_locked(&self, tid: Tid) -> bool {
+        self.delete_if(tid, |_| true)
+    }
+
+    /// Like [`Self::delete_unless_locked`] for a position from an earlier transaction, which another row may have now.
+    pub fn delete_if(&self, mut tid: Tid, is_wanted: impl Fn(&Row<'_>) -> bool) -> bool {
+        if self.read_at(tid, |row| is_wanted(row).then_some(())).is_none() {
+            return false;
         }
+        // SAFETY: the row was live just now, and the statement's snapshot keeps VACUUM from removing it.
+        unsafe {
+            pg_sys::CommandCounterIncrement();
+            let (command, mut failure) = (pg_sys::GetCurrentCommandId(true), pg_sys::TM_FailureData::default());
+            // Deleting without a lock saves the lock's WAL record.
+            match pg_sys::heap_delete(self.rel, &mut tid, command, std::ptr::null_mut(), false, &mut failure, false) {
+                pg_sys::TM_Result::TM_Ok if has_row_triggers(self.rel) => self.writer().deleted(tid),
+                pg_sys::TM_Result::TM_Ok => {}
+                // The row's lock may be this transaction's own.
+                pg_sys::TM_Result::TM_BeingModified
+                    if self.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held =>
+                {
+                    self.delete(tid);
+                }
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// Locks a row without changing it, until the transaction ends.
@@ -314,7 +377,10 @@ impl Tables {
     /// other sessions wait for it to store their messages along with its own.
     pub fn lock_for_append(&self) {
         for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
-            written.borrow().writer();
+            let table = written.borrow();
+            if table.direct().is_none() {
+                table.writer();
+            }
         }
         for read in [self.queue(), self.trimmed(), self.subscription(), self.cursor(), self.parallel_cursor()] {
             read.borrow().index(0);

@@ -271,10 +271,10 @@ pub(super) unsafe fn has_row_triggers(table: pg_sys::Relation) -> bool {
 ///
 /// # Safety
 /// The table must be open.
-unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize) {
+pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize) {
     // SAFETY: the caller guarantees an open table, and its tuple descriptor lives as long as the table is open.
     unsafe {
-        let name = name_of((*(*table).rd_rel).relname.data.as_ptr());
+        let name = CStr::from_ptr((*(*table).rd_rel).relname.data.as_ptr()).to_string_lossy();
         let triggers = (*table).trigdesc;
         if !triggers.is_null() && ((*triggers).trig_insert_before_row || (*triggers).trig_delete_before_row) {
             const BEFORE_ROW: u32 = pg_sys::TRIGGER_TYPE_ROW | pg_sys::TRIGGER_TYPE_BEFORE;

@@ -7,9 +7,9 @@ use crate::pg::datum::Value;
 use crate::pg::index_scan::eq;
 use crate::pg::row::{Row, Tid, block_of};
 use crate::pg::table::Table;
+use foldhash::HashMap;
 use pgrx::pg_sys::{self, Datum};
 use std::cell::RefCell;
-use std::collections::HashMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Maximum number of row positions that a backend remembers.
@@ -81,7 +81,7 @@ impl Table {
 
     /// Passes the table row at `tid` to the closure `read`. Returns `None` if the row was deleted or replaced, or if
     /// another transaction has not committed it yet.
-    fn read_at<T>(&self, tid: Tid, read: impl Fn(&Row<'_>) -> Option<T>) -> Option<T> {
+    pub(super) fn read_at<T>(&self, tid: Tid, read: impl Fn(&Row<'_>) -> Option<T>) -> Option<T> {
         let mut snapshot =
             pg_sys::SnapshotData { snapshot_type: pg_sys::SnapshotType::SNAPSHOT_SELF, ..Default::default() };
         let mut tuple = pg_sys::HeapTupleData { t_self: tid, ..Default::default() };

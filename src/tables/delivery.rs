@@ -106,9 +106,9 @@ fn from_row(row: &Row<'_>) -> Delivery {
     }
 }
 
-/// Stores a delivery, and returns its `due_at`. That is the current time instead of one that is long past, because the
-/// scans of other backends begin at a recent time, and would miss the row.
-pub fn insert(tables: &Tables, delivery: &Delivery) -> i64 {
+/// Stores a delivery, and returns it as stored. Its `due_at` is the current time instead of one that is long past,
+/// because the scans of other backends begin at a recent time, and would miss the row.
+pub fn insert(tables: &Tables, delivery: &Delivery) -> Delivery {
     let table = tables.delivery().borrow();
     let is_late = |time: i64| clock::now() > time.saturating_add(MAX_WRITE_DELAY / 2);
     let mut due_at = delivery.due_at;
@@ -118,7 +118,7 @@ pub fn insert(tables: &Tables, delivery: &Delivery) -> i64 {
         }
         let tid = insert_row(&table, delivery, due_at);
         if !is_late(due_at) {
-            return due_at;
+            return Delivery { due_at, tid: Some(tid), ..*delivery };
         }
         table.delete(tid);
     }
@@ -150,6 +150,14 @@ pub fn delete(tables: &Tables, delivery: &Delivery) {
     if let Some(tid) = delivery.tid {
         tables.delivery().borrow().delete(tid);
     }
+}
+
+/// Deletes a lease that [`insert`] has returned, perhaps in an earlier transaction. Returns `false` if it has expired, or
+/// if its row has changed since or is locked.
+pub fn delete_if_unchanged(tables: &Tables, stored: &Delivery) -> bool {
+    let key = |one: &Delivery| (one.lease, one.pid, one.first, one.last);
+    let is_same = |found: Delivery| key(&found) == key(stored) && found.is_leased(clock::now());
+    stored.tid.is_some_and(|tid| tables.delivery().borrow().delete_if(tid, |row| is_same(from_row(row))))
 }
 
 /// Locks a row of the table `delivery`, so that the caller can delete or replace it. Returns `Gone` if another

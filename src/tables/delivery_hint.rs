@@ -3,7 +3,7 @@
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Row, Strength, Tid, block_of};
+use crate::pg::row::{Row, Tid, block_of};
 use crate::pg::table::Tables;
 use crate::pg::{clock, hint_times, spi};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
@@ -109,22 +109,13 @@ pub fn delete_exact(tables: &Tables, gid: i64, due_at: i64, pid: i64) {
         }
     }
     for tid in found {
-        take(&table, tid);
+        table.delete_unless_locked(tid);
     }
-}
-
-fn take(table: &crate::pg::table::Table, tid: Tid) -> bool {
-    use crate::pg::row::Lock;
-    let held = table.lock(tid, Strength::Change, IfLocked::Skip) == Lock::Held;
-    if held {
-        table.delete(tid);
-    }
-    held
 }
 
 /// Deletes a delivery hint. Returns `false` if another transaction has locked or deleted the hint's row.
 pub fn delete(tables: &Tables, hint: &Hint) -> bool {
-    take(&tables.ready().borrow(), hint.tid)
+    tables.ready().borrow().delete_unless_locked(hint.tid)
 }
 
 pub fn delete_of_group(gid: i64) {

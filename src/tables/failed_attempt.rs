@@ -27,7 +27,7 @@ pub fn replace(tables: &Tables, attempt: &FailedAttempt) {
         let keys = [eq(1, gid), eq(2, pid), eq(3, offset), eq(4, Value::Int8(attempt.failures - 1))];
         let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
         let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
-        rows.into_iter().for_each(|tid| table.delete_unless_locked(tid));
+        rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
     }
     let [job, error, traceback] =
         [&attempt.job, &attempt.error, &attempt.traceback].map(|text| Value::opt_text(text.as_deref()));

@@ -34,5 +34,5 @@ pub fn remove(tables: &Tables, tenant: u128, queue: Option<&str>, group: Option<
     keys.extend(group.map(|group| eq(3, Value::Text(group))));
     let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     let rows: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
-    rows.into_iter().for_each(|tid| table.delete_unless_locked(tid));
+    rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
 }

@@ -47,7 +47,7 @@ pub fn remove(tables: &Tables, gid: i64, kept: usize) {
     let table = tables.group_activity().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(gid))], Visibility::CommittedNow);
     let rows: Vec<Tid> = std::iter::from_fn(|| scan.backward().map(|row| row.tid)).skip(kept).collect();
-    rows.into_iter().for_each(|tid| table.delete_unless_locked(tid));
+    rows.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
 }
 
 pub fn remove_orphans() -> i64 {

@@ -42,12 +42,12 @@ fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibilit
 }
 
 /// Calls `visit` with each stored version of the consumer group's cursor in the partition, committed or not, newest
-/// first, until `visit` returns `false`.
-fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bool) {
+/// first, until `visit` returns `false`. `last_try` is for a second scan, in case a pop has just replaced the cursor.
+fn each(tables: &Tables, gid: i64, pid: i64, last_try: Option<Visibility>, mut visit: impl FnMut(Newest) -> bool) {
     let table = tables.parallel_cursor().borrow();
     let cached = LAST_ROW.with(|cache| cache.get((gid, pid)));
     let starts = cached.into_iter().chain([0]).map(|from| (from, Visibility::IncludingUncommitted));
-    for (from, visibility) in starts.chain([(0, Visibility::LatestSnapshot)]) {
+    for (from, visibility) in starts.chain(last_try.map(|visibility| (0, visibility))) {
         let mut scan = scan_from(&table, gid, pid, from, visibility);
         let mut found = false;
         while let Some(row) = scan.backward().map(|row| from_row(&row)) {
@@ -70,7 +70,7 @@ fn each(tables: &Tables, gid: i64, pid: i64, mut visit: impl FnMut(Newest) -> bo
 /// a parallel partition (one that its consumers may share).
 pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Newest> {
     let mut newest = None;
-    each(tables, gid, pid, |row| {
+    each(tables, gid, pid, Some(Visibility::LatestSnapshot), |row| {
         newest = Some(row);
         false
     });
@@ -118,10 +118,10 @@ pub fn without_committed_pops(tables: &Tables, gid: i64, pid: i64, mut received:
 }
 
 /// Returns whether the group has received all messages up to the offset `tail`, or will have received them if running
-/// transactions commit. Returns `None` if the table `parallel_cursor` has no row for the group and the partition.
+/// transactions commit. Returns `None` if it finds no cursor, and may miss one as [`exists`] does.
 pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<bool> {
     let mut drained = None;
-    each(tables, gid, pid, |row| {
+    each(tables, gid, pid, None, |row| {
         drained = Some(drained == Some(true) || row.received.upto >= tail);
         // Stop at the newest committed version of the consumer group's cursor, because it replaces all older versions.
         row.writer != Writer::Committed && drained != Some(true)
@@ -134,15 +134,20 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
 pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[Tid]) {
     let table = tables.parallel_cursor().borrow();
     let taken = next.taken_to_bytes();
-    table.insert_next_state(&[
+    let row = [
         Value::Int8(gid),
         Value::Int8(pid),
         Value::Int8(next.row),
         Value::Int8(next.upto),
         if taken.is_empty() { Value::Null } else { Value::Bytes(&taken) },
         Value::Int8(next.taken.iter().map(|taken| taken.row).min().unwrap_or(next.row)),
-    ]);
-    replaced.iter().for_each(|&tid| table.delete(tid));
+    ];
+    // An update writes less WAL than an insert and a deletion.
+    match replaced.first() {
+        Some(&tid) => table.replace(tid, &row),
+        None => _ = table.insert_next_state(&row),
+    }
+    replaced.iter().skip(1).for_each(|&tid| table.delete(tid));
 }
 
 /// Forgets which version of each group's cursor is the newest, because a rollback may have removed that version.

@@ -68,7 +68,7 @@ impl Window {
         }
         let [gid, total, messages, expired] = [self.gid, self.total + messages, messages, expired].map(Value::Int8);
         table.insert(&[gid, total, messages, Value::Time(now), expired]);
-        old.into_iter().flatten().for_each(|tid| table.delete_unless_locked(tid));
+        old.into_iter().flatten().for_each(|tid| _ = table.delete_unless_locked(tid));
     }
 }
 
@@ -91,7 +91,7 @@ fn remove_outside(tables: &Tables, gid: i64, limit: Option<RateLimit>) {
         let is_old = |at| limit.is_none_or(|limit| !limit.counts(at, now));
         rows.skip(usize::from(limit.is_some())).filter(|&(_, at)| is_old(at)).map(|(tid, _)| tid).collect()
     };
-    old.into_iter().for_each(|tid| table.delete_unless_locked(tid));
+    old.into_iter().for_each(|tid| _ = table.delete_unless_locked(tid));
 }
 
 /// Deletes what pops have left: the rows of idle groups, and those that were uncommitted when their time came.

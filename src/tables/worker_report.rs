@@ -49,7 +49,7 @@ pub fn replace(tables: &Tables, tenant: u128, name: &str, group: &str, queues: &
         let kept = others.partition_point(|row| now - row.seen_at < KEPT_FOR).min(MAX_WORKERS - 1);
         outdated = others.split_off(kept);
     }
-    outdated.iter().for_each(|row| table.delete_unless_locked(row.tid));
+    outdated.iter().for_each(|row| _ = table.delete_unless_locked(row.tid));
     table.insert_next_state(&[
         Value::Uuid(tenant),
         Value::Time(started_at),

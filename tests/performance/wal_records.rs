@@ -43,7 +43,7 @@ async fn records_of_one_message(parallel: &str, waiting: usize) -> [u64; 3] {
 
 #[tokio::test]
 async fn message_in_a_drained_partition_writes_few_wal_records() {
-    assert_eq!(records_of_one_message("none", 0).await, [5, 2, 4]);
+    assert_eq!(records_of_one_message("none", 0).await, [5, 2, 3]);
 }
 
 #[tokio::test]
@@ -54,6 +54,6 @@ async fn message_in_a_full_queue_writes_few_wal_records() {
 #[tokio::test]
 async fn message_in_a_full_parallel_partition_writes_few_wal_records() {
     let [push, pop, ack] = records_of_one_message("all", 100).await;
-    // A pop writes 6 records. Every 100 ms, it also writes one delivery hint and moves another, which takes 6 more.
-    assert!(push == 3 && pop <= 12 && ack == 2, "{push}, {pop}, {ack}");
+    // A pop writes 5 records. Every 100 ms, it also writes one delivery hint and moves another, which takes 5 more.
+    assert!(push == 3 && pop <= 10 && ack == 1, "{push}, {pop}, {ack}");
 }

@@ -63,6 +63,7 @@ mod message_search;
 mod next_delivery;
 mod opaque_payloads;
 mod options;
+mod own_lease;
 mod parallel;
 mod parallel_options;
 mod pause;

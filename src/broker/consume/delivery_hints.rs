@@ -61,12 +61,13 @@ pub struct Appended {
 /// Leads the group to newly appended messages, unless it is behind and so has a hint already.
 pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
     let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at }) = (*consumer, *appended);
-    let idle = consumer
-        .may_have_caught_up(&before)
+    // Every group has caught up with an empty partition.
+    let idle = before.written_at.is_none_or(|written_at| {
         // If a group has never read the partition, only the first push after the start of the group's subscription must
         // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
         // show whether an earlier push has told the group about the partition, so assume that none has.
-        .unwrap_or_else(|| before.written_at.is_none_or(|at| at < group.start_at) || created_at > clock::now());
+        consumer.may_have_caught_up(&before).unwrap_or_else(|| written_at < group.start_at || created_at > clock::now())
+    });
     // If retention had emptied the partition before this push, write a delivery hint that points pops to the new
     // messages, because a pop may have deleted the old hint.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
@@ -242,16 +243,17 @@ const SHARED_HINT_INTERVAL: i64 = 100_000;
 const LONG_PAUSE: i64 = 50 * SHARED_HINT_INTERVAL;
 
 /// Stores a delivery of a parallel partition, with a hint for the end of its lease or pause.
-pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) {
-    let due_at = delivery::insert(consumer.tables, delivery);
-    add_for_delivery(consumer, &Delivery { due_at, ..*delivery });
+pub fn store_delivery(consumer: &Consumer<'_>, delivery: &Delivery) -> Delivery {
+    let stored = delivery::insert(consumer.tables, delivery);
+    add_for_delivery(consumer, &stored);
+    stored
 }
 
 /// Stores the rest of a delivery that was due at `hinted_at`, and has a hint for that time.
 pub fn store_rest(consumer: &Consumer<'_>, rest: &Delivery, hinted_at: i64) {
-    let due_at = delivery::insert(consumer.tables, rest);
-    if due_at != hinted_at {
-        add_for_delivery(consumer, &Delivery { due_at, ..*rest });
+    let stored = delivery::insert(consumer.tables, rest);
+    if stored.due_at != hinted_at {
+        add_for_delivery(consumer, &stored);
     }
 }
 

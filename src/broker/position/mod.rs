@@ -195,7 +195,7 @@ impl<'a> Consumer<'a> {
         let parallel = || parallel_cursor::may_be_drained(self.tables, gid, pid, tail.offset);
         (self.may_share().then(parallel).flatten())
             .or_else(|| cursor::may_be_drained(self.tables, gid, pid, tail.offset))
-            .or_else(|| (tail.written_at.is_some() && parallel_cursor::exists(self.tables, gid, pid)).then_some(true))
+            .or_else(|| parallel_cursor::exists(self.tables, gid, pid).then_some(true))
     }
 
     /// Returns the offset behind which the group's next pop will look for new messages.

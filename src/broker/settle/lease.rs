@@ -116,7 +116,10 @@ pub fn complete(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
         LeasedFrom::OneOrdered { gid, pid } => {
             return Ok(with_cursor(tables, tenant, lease, (gid, pid), ordered::complete_lease)?.unwrap_or(0));
         }
-        LeasedFrom::OnlyParallel => Vec::new(),
+        LeasedFrom::OneDelivery { qid, delivery } if parallel::try_complete(tables, tenant, qid, &delivery)? => {
+            return Ok(delivery.messages());
+        }
+        LeasedFrom::OneDelivery { .. } | LeasedFrom::OnlyParallel => Vec::new(),
         LeasedFrom::Any => cursor::of_lease(tables, lease),
     };
     let mut completed = 0;

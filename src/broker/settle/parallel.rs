@@ -13,6 +13,7 @@ use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
+use crate::tables::queue::{self, Queue};
 use crate::tables::segment::Stored;
 use queen_core::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::parallel::without;
@@ -170,9 +171,13 @@ fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     if consumer.queue.options.concurrency_limits().partition > 0 {
         delivery_hints::unpark(consumer);
     }
-    if consumer.queue.options.concurrency > 0 || consumer.queue.options.partition_concurrency > 0 {
+    if has_limit(consumer.queue) {
         transaction::wake_consumers(consumer.queue.qid);
     }
+}
+
+fn has_limit(queue: &Queue) -> bool {
+    queue.options.concurrency > 0 || queue.options.partition_concurrency > 0
 }
 
 pub(super) fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
@@ -242,6 +247,16 @@ fn change_lease(
 pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Result<i64> {
     let completed = change_lease(tables, tenant, lease, IfLocked::Wait, |consumer, one| delete(consumer, one))?;
     Ok(completed.iter().map(Delivery::messages).sum())
+}
+
+/// Completes a lease whose only row this session has stored, without searching an index. Changes nothing and returns
+/// `false` if that takes more than deleting the row.
+pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: i64, stored: &Delivery) -> Result<bool> {
+    let queue = queue::by_qid(tables, qid)?.filter(|queue| queue.tenant == tenant && !has_limit(queue));
+    let Some(queue) = queue.filter(|_| delivery::delete_if_unchanged(tables, stored)) else { return Ok(false) };
+    activity::note_use(tables, &queue, stored.gid);
+    transaction::require_durable();
+    Ok(true)
 }
 
 /// Ends a lease, so that its messages can be delivered again. Returns how many partitions it covered.

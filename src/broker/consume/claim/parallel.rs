@@ -219,9 +219,9 @@ impl Pop<'_, '_> {
         let popped =
             Delivery { due_at: self.now, first: found.first, last: found.last, lease: None, attempts, ..*state };
         if let Some(lease) = &lease {
-            last_lease::record(lease.id, LeasedFrom::OnlyParallel);
             let leased = Delivery { due_at: lease.expires_at, lease: Some(lease.id), ..popped };
-            delivery_hints::store_delivery(self.consumer, &leased);
+            let delivery = delivery_hints::store_delivery(self.consumer, &leased);
+            last_lease::record(lease.id, LeasedFrom::OneDelivery { qid: self.consumer.queue.qid, delivery });
         } else if transaction::may_stay_open() {
             // A cancel must tell this pop from another cancel, for which it would wait.
             delivery::show_until_commit(self.consumer.tables, &popped);
