@@ -1,7 +1,6 @@
 //! SQL functions that check and decode stored data.
 
 use crate::broker::inspect::verify;
-use crate::broker::produce::append::SEGMENT_BYTES;
 use crate::broker::produce::cron;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
@@ -14,6 +13,9 @@ use crate::tables::added_columns::{self, AddedColumn};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
 use queen_core::segment::Segment;
+
+/// The uncompressed size at which 0.1.0 and 0.0.1 began another segment.
+const LARGEST_SEGMENT_BYTES: usize = 32 << 20;
 
 arguments! {
     pub struct VerifyArguments<'a> {
@@ -58,7 +60,7 @@ pub fn decode_segment(call: &Call, args: DecodeSegmentArguments<'_>) -> Result<D
     let segment = Segment::parse(args.segment)?;
     // Check the uncompressed size of the segment before decompressing it, because a forged segment of a few kilobytes
     // can claim to contain 1 GiB.
-    let limit = settings::max_payload_bytes() + SEGMENT_BYTES;
+    let limit = settings::max_payload_bytes() + LARGEST_SEGMENT_BYTES;
     if segment.raw_len() > limit {
         let message = format!("the segment has {} bytes uncompressed, at most {limit} are decoded", segment.raw_len());
         return Err(error(ErrorKind::InvalidArgument, message).with_hint(

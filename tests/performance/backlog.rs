@@ -116,3 +116,24 @@ async fn ack_of_100_ids_costs_at_most_15_times_an_ack_of_their_lease() {
         .await;
     report.assert_within_limits();
 }
+
+/// A segment that does not fit into the backend's cache would be read again by each pop.
+#[tokio::test]
+async fn small_pops_cost_the_same_after_a_huge_transaction() {
+    let pushed_at_once = async |messages: usize| {
+        let database = cluster().fresh_database().await;
+        let push = format!(
+            "SELECT count(*) FROM generate_series(1, {messages}) n,
+                    queen.push('orders', to_jsonb(sha512(n::text::bytea)::text))"
+        );
+        Producer::open(&database).await.backend.run(&push).await;
+        Consumer::open(&database, "billing", None).await
+    };
+    let (small, huge) = (pushed_at_once(200).await, pushed_at_once(40_000).await);
+    let mut report = Report::default();
+    let pop = async |consumer: &Consumer| {
+        consumer.backend.cost(1, async { consumer.ack_lease(&consumer.pop(1).await).await }).await
+    };
+    report.compare("pop after a huge transaction", 1.5, &small, &huge, pop).await;
+    report.assert_within_limits();
+}

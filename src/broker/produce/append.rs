@@ -19,10 +19,10 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription;
 use crate::tables::{partition_cache, segment, transaction_id};
+use foldhash::HashMap;
 use queen_core::id;
 use queen_core::segment::{NewFrame, encode, transaction_hash};
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::rc::Rc;
 
@@ -48,13 +48,16 @@ fn first_offset(pid: i64, offset: i64) -> Option<i64> {
 pub fn forget_first_offsets() {
     FIRST_OFFSETS.with_borrow_mut(|first| {
         if !first.is_empty() {
-            *first = HashMap::new();
+            *first = HashMap::default();
         }
     });
 }
 
-/// Maximum uncompressed size in bytes of a segment, a table row of consecutive messages.
-pub const SEGMENT_BYTES: usize = 32 << 20;
+/// Maximum uncompressed size in bytes of a segment with several messages. A larger one would not fit into the segment
+/// cache, so each small pop would decompress it again.
+const SEGMENT_BYTES: usize = 448 << 10;
+/// What a message adds to a segment besides its texts, at most.
+const MESSAGE_BYTES: usize = 64;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
 const ATTEMPTS: usize = 5;
@@ -317,7 +320,7 @@ impl Writer<'_> {
 
         let own = if window > 0 { None } else { first_offset(partition.pid, before.offset + 1) };
         let mut fresh: Vec<usize> = Vec::with_capacity(of_partition.len());
-        let mut first_with: HashMap<&str, usize> = HashMap::new();
+        let mut first_with: HashMap<&str, usize> = HashMap::default();
         let mut repetitions: Vec<(usize, usize)> = Vec::new();
         for &i in of_partition {
             if let Some(wanted) = pushes[i].transaction_id.as_deref() {
@@ -441,7 +444,7 @@ fn split<'f, 'a>(frames: &'f [NewFrame<'a>]) -> Vec<&'f [NewFrame<'a>]> {
     let (mut start, mut bytes) = (0, 0);
     for (i, frame) in frames.iter().enumerate() {
         let texts = frame.transaction_id.map_or(0, str::len) + frame.producer.map_or(0, str::len);
-        let size = frame.payload.len() + frame.headers.map_or(0, <[u8]>::len) + texts;
+        let size = frame.payload.len() + frame.headers.map_or(0, <[u8]>::len) + texts + MESSAGE_BYTES;
         if i > start && bytes + size > SEGMENT_BYTES {
             parts.push(&frames[start..i]);
             (start, bytes) = (i, 0);
