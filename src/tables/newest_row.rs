@@ -7,8 +7,8 @@
 //! return the newest row. If an index scan that starts at the newest row seen so far finds nothing, the caller must
 //! scan again without that lower bound.
 
+use foldhash::HashMap;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::hash::Hash;
 
 const MAX_ENTRIES: usize = 50_000;
@@ -31,7 +31,7 @@ impl<K: Eq + Hash + Copy> NewestRowCache<K> {
 
     pub fn set(&self, key: K, place: i64) {
         let mut known = self.0.borrow_mut();
-        let known = known.get_or_insert_with(HashMap::new);
+        let known = known.get_or_insert_with(HashMap::default);
         if known.len() >= MAX_ENTRIES {
             known.clear();
         }

@@ -9,9 +9,9 @@ use crate::pg::invalidation::queue_generation;
 use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
+use foldhash::HashMap;
 use queen_core::options::Interface;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 const MAX_PARTITIONS: usize = 20_000;

@@ -11,10 +11,10 @@ use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
 use crate::tables::{compatible_release, new_name};
+use foldhash::HashMap;
 use queen_core::job_queue::Setup;
 use queen_core::options::{Interface, QueueOptions};
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 #[derive(Clone)]

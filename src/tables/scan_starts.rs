@@ -1,9 +1,9 @@
 //! A backend's [`ScanStart`] for each range of an index that it scans again and again.
 
 use crate::pg::clock;
+use foldhash::HashMap;
 use queen_core::scan_start::ScanStart;
 use std::cell::RefCell;
-use std::collections::HashMap;
 
 /// Maximum time, in microseconds, by which the `due_at` of a new row may lie in the past when other sessions can first
 /// see it. Only a full scan is sure to find an older one.

@@ -9,8 +9,8 @@ use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
+use foldhash::HashMap;
 use queen_core::segment::transaction_hash;
-use std::collections::HashMap;
 
 /// The name of the default group, which consumers join if they name no group.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
@@ -115,7 +115,7 @@ pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
 fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subscription> {
     let table = tables.subscription().borrow();
     let mut found: Vec<Subscription> = Vec::new();
-    let mut places: HashMap<i64, usize> = HashMap::new();
+    let mut places: HashMap<i64, usize> = HashMap::default();
     for &visibility in visibilities {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
         while let Some(row) = scan.forward() {

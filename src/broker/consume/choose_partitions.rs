@@ -19,8 +19,8 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::rate_window::Window;
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
+use foldhash::HashMap;
 use queen_core::options::Interface;
-use std::collections::HashMap;
 
 /// Number of partitions per query when a pop checks all partitions of a queue.
 const SWEEP_PAGE: usize = 256;
@@ -261,7 +261,7 @@ impl Search<'_> {
     fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
-        let mut handled: HashMap<i64, bool> = HashMap::new();
+        let mut handled: HashMap<i64, bool> = HashMap::default();
         let mut skipped = 0;
         delivery_hint::each_due(tables, group.gid, clock::now(), |due| {
             let hint = &due.hint;

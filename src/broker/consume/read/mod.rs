@@ -10,6 +10,7 @@ use crate::pg::index_scan::Visibility;
 use crate::tables::segment;
 use queen_core::delivery_counts::DeliveryCounts;
 use queen_core::lease_keys::LeaseKeys;
+use std::cell::LazyCell;
 use undeliverable::Next;
 
 /// Number of uncompressed bytes after which a pop stops reading messages. A pop's result must fit into memory, and its
@@ -152,14 +153,20 @@ impl<'a> Reader<'a> {
         select: fn(&Self, Offsets, &mut Budget) -> Result<Deliverable>,
     ) -> Result<Deliverable> {
         let pid = self.consumer.partition.pid;
-        let trimmed = segment::trimmed(self.consumer.tables, pid);
+        // Only a pop that finds no message must ask whether retention has deleted it.
+        let trimmed = LazyCell::new(|| segment::trimmed(self.consumer.tables, pid));
+        let mut first_kept = 0;
         let mut found = loop {
-            let from = range.after.max(trimmed) + 1;
+            let from = first_kept.max(range.after + 1);
             if from > range.upto {
                 return Ok(Deliverable::Nothing);
             }
-            let mut found = match select(self, Offsets { from, upto: range.upto, trimmed }, budget)? {
+            let mut found = match select(self, Offsets { from, upto: range.upto }, budget)? {
                 Deliverable::Messages(found) => found,
+                Deliverable::Nothing if *trimmed >= from => {
+                    first_kept = *trimmed + 1;
+                    continue;
+                }
                 nothing => return Ok(nothing),
             };
             if let Some(time) = gathered_until(self.consumer, range.after, found.written_at, self.now) {
@@ -187,13 +194,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads segments in order until the pop has enough.
-    fn walk(&self, Offsets { from, upto, trimmed }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
+    fn walk(&self, Offsets { from, upto }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
         let (tables, pid) = (self.consumer.tables, self.consumer.partition.pid);
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let (mut bytes, mut later) = (0, None);
         let mut last = upto.min(from.saturating_add(budget.messages - 1));
         // Starting at the first offset of a cached segment saves two index scans.
-        let start = segment_cache::base_of(pid, from).filter(|&base| base > trimmed).unwrap_or(from);
+        let start = segment_cache::base_of(pid, from).unwrap_or(from);
         segment::walk_heads(tables, pid, start, last, |head, load| {
             // A cached offset is stale if the extension was recreated, so the scan may start too early.
             if head.end < from {
@@ -265,6 +272,4 @@ impl<'a> Reader<'a> {
 struct Offsets {
     from: i64,
     upto: i64,
-    /// The last offset that retention has deleted.
-    trimmed: i64,
 }
