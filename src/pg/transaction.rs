@@ -8,8 +8,8 @@
 //! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
 //! consumer's commit cannot reach the disk before the push that it has read. A push keeps its locks until its commit is
 //! on disk in three cases:
-//! - The push did not have to wait for a partition's lock, so probably no session would gain from a release before the
-//!   commit is on disk.
+//! - The push has not lately met other pushes, so probably no session would gain from a release before the commit is on
+//!   disk.
 //! - The transaction has also written application data, which must stay invisible until it is durable.
 //! - The commit of the push has to wait for a synchronous standby. Releasing locks before the standby has confirmed
 //!   could let consumers get a message that a failover loses.
@@ -62,8 +62,8 @@ struct State {
     has_foreign_writes: bool,
     /// Whether the transaction has appended messages, and so has locked partitions.
     has_appended: bool,
-    /// Whether the transaction had to wait for a partition's lock, which suggests that other sessions are waiting, too.
-    had_to_wait: bool,
+    /// Whether other sessions probably wait for a partition that the transaction has locked.
+    is_contended: bool,
     /// Whether the broker has written something that must survive a crash, such as an acknowledgment.
     must_be_durable: bool,
     /// The number of locks that this transaction has taken to keep queues from being dropped.
@@ -238,9 +238,9 @@ pub fn count_queue_lock() -> usize {
     })
 }
 
-/// Records that this transaction had to wait for a partition that another transaction has locked.
+/// Records that other sessions probably wait for a partition that this transaction locks.
 pub fn note_contention() {
-    with(|s| s.had_to_wait = true);
+    with(|s| s.is_contended = true);
 }
 
 /// Makes the commit wait for the disk, because the broker has written data that must survive a crash.
@@ -386,7 +386,7 @@ fn choose_commit(early_lock_release: fn() -> bool) {
                 return;
             }
             let durable = s.has_appended || s.must_be_durable;
-            let early = s.has_appended && s.had_to_wait && early_lock_release() && !waits_for_standby(level);
+            let early = s.has_appended && s.is_contended && early_lock_release() && !waits_for_standby(level);
             if durable && !early {
                 return;
             }

@@ -22,7 +22,7 @@ use crate::tables::{partition_cache, segment, transaction_id};
 use foldhash::HashMap;
 use queen_core::id;
 use queen_core::segment::{NewFrame, encode, transaction_hash};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::hash_map::Entry;
 use std::rc::Rc;
 
@@ -171,6 +171,9 @@ fn append_to_queue(
         let mut partition = partition.clone();
         let mut held = partition::try_lock_for_append(tables, &partition);
         let is_only_partition = of_partition.len() == pushes.len();
+        if expects_others(partition.pid, held) {
+            transaction::note_contention();
+        }
         if held == Lock::Busy {
             // Another session has locked this partition. If this transaction is committing and pushes to only one
             // partition, ask the next holder of the partition's lock to store this transaction's messages, too.
@@ -226,6 +229,19 @@ fn append_to_queue(
         }
     }
     Ok(true)
+}
+
+/// Time for which a backend expects other pushes after it has found a partition locked, in microseconds.
+const CONTENDED_FOR: i64 = 100_000;
+
+/// Returns whether this backend has lately found another partition locked. Pushes then meet too rarely in each partition
+/// to share appends, and had better not wait for each other's flushes.
+fn expects_others(pid: i64, lock: Lock) -> bool {
+    thread_local! {
+        static LAST_MEETING: Cell<Option<(i64, i64)>> = const { Cell::new(None) };
+    }
+    let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::now()))) } else { LAST_MEETING.get() };
+    last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::now() - at)))
 }
 
 fn wait_for_partition(tables: &Tables, partition: &Partition) -> Lock {
