@@ -49,13 +49,23 @@ impl Connection {
         self.runtime.block_on(self.session.terminate(other.pid()));
     }
 
+    /// Begins SQL that goes on while other connections work.
+    pub fn start(&self, sql: &str) -> BackgroundCall {
+        let _context = self.runtime.enter();
+        self.session.start(sql)
+    }
+
+    /// Returns the first column of SQL that [`Self::start`] has begun, and that must not fail.
+    pub fn finish(&self, call: BackgroundCall) -> Value {
+        match self.runtime.block_on(call.try_result()) {
+            Ok(rows) => first_row(&rows).into_iter().next().unwrap_or_default(),
+            Err(error) => violation!("a call in the background fails: {}", describe(&error)),
+        }
+    }
+
     /// Runs SQL, and calls `meanwhile` now and then until it has ended. Returns the columns of its first row.
     pub fn call(&self, sql: &str, mut meanwhile: impl FnMut()) -> Result<Vec<Value>, tokio_postgres::Error> {
-        let call: BackgroundCall = {
-            let _context = self.runtime.enter();
-            self.session.start(sql)
-        };
-        let mut result = std::pin::pin!(call.try_result());
+        let mut result = std::pin::pin!(self.start(sql).try_result());
         loop {
             match self.runtime.block_on(async { tokio::time::timeout(Duration::from_millis(25), &mut result).await }) {
                 Ok(rows) => return rows.map(|rows| first_row(&rows)),

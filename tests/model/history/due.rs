@@ -138,7 +138,7 @@ impl History {
         }
     }
 
-    fn first_due(&self, queue: Name, group: Name, now: Moment) -> Option<(Place, i64)> {
+    pub(super) fn first_due(&self, queue: Name, group: Name, now: Moment) -> Option<(Place, i64)> {
         self.committed.group(queue, group).filter(|group| group.reads_all)?;
         let due = |place: Place| Some((place.clone(), *self.due_offsets(&self.committed, &place, now).first()?));
         self.committed.places_of_group(queue, group).into_iter().find_map(due)

@@ -21,6 +21,7 @@ mod steps;
 mod timers;
 mod transactions;
 mod views;
+mod watcher;
 mod work;
 
 use crate::connection::Connection;
@@ -35,6 +36,7 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use tokio::runtime::Runtime;
 use transactions::Session;
+use watcher::Watcher;
 use work::Hold;
 
 const STEPS: usize = 200;
@@ -69,6 +71,7 @@ pub struct History {
     spares: Vec<Connection>,
     /// Reads the clock and the views, and is never in a transaction.
     observer: Connection,
+    watcher: Watcher,
     /// The index of the session that makes the next call.
     current: usize,
     /// When the last call happened.
@@ -105,10 +108,11 @@ impl History {
             seed,
             random: Random::new(seed),
             phrase: "".split_whitespace(),
-            database,
             sessions: Vec::new(),
             spares: Vec::new(),
             now: Moment::exactly(observer.clock()),
+            watcher: Watcher::new(Connection::open(&runtime, cluster, &database)),
+            database,
             observer,
             current: 0,
             committed: State::default(),
@@ -144,6 +148,7 @@ impl History {
     fn connect(&mut self, cluster: &Cluster) {
         let open = || Connection::open(&self.runtime, cluster, &self.database);
         self.observer = open();
+        self.watcher = Watcher::new(open());
         self.spares = vec![open(), open()];
         self.sessions.iter_mut().for_each(|session| session.connection = open());
         self.prepare_views();
@@ -161,6 +166,7 @@ impl History {
             if self.trace.len() > calls {
                 self.check_views();
                 self.check_wait();
+                self.check_watcher();
             }
             if self.step.is_multiple_of(STEPS_BETWEEN_VERIFICATIONS) {
                 self.verify();

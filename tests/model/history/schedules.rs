@@ -72,8 +72,7 @@ impl History {
         ensure_same!(id.is_null(), schedule.is_none(), "whether run_schedule finds no schedule");
         if let Some(schedule) = schedule {
             let push = Push { message_id: Some(id.text().to_owned()), ..self.run_of(queue, &schedule) };
-            let arrivals = self.arrivals(vec![push]);
-            self.store(&arrivals);
+            self.work().pending.push(push);
         }
     }
 

@@ -26,7 +26,10 @@ const STEPS: &[Step] = &[
     ("terminate", 5, Transaction, History::terminate),
     ("savepoint", 60, Transaction, History::savepoint),
     ("nap", 5, AnyMode, |history| history.sleep_for(450)),
-    ("sleep", 5, AnyMode, |history| history.sleep_for(1150)),
+    ("sleep", 5, AnyMode, |history| {
+        history.sleep_for(1150);
+        history.start_watcher();
+    }),
     ("push", 30, AnyMode, History::push),
     ("push_unique", 15, AnyMode, History::push_unique),
     ("push_many", 20, AnyMode, History::push_many),
