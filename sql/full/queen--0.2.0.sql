@@ -1490,7 +1490,8 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 --
 -- Arguments:
 --   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
---          required. Unknown keys are ignored.
+--          required. Other keys are ignored, those of push_items with a warning. If jsonb refuses the headers, pop returns
+--          NULL for them.
 -- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
 --         partition and offset of the stored message.
 -- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
@@ -1516,12 +1517,13 @@ REVOKE ALL ON FUNCTION queen.push_batch(json) FROM PUBLIC;
 -- Stores messages given as JSON text when the transaction commits, or later. Keeps payloads byte for byte.
 --
 -- The call has the same effect as one queen.push for each item, but costs less, because it converts nothing to jsonb.
--- So it also accepts JSON that jsonb refuses, such as the character NUL, which consumers find only in payload_text.
+-- So it also accepts payloads that jsonb refuses, such as the character NUL, which consumers find only in payload_text.
 --
 -- Arguments:
 --   items  A JSON array of objects {queue, payload, partition, transactionId, traceId, headers, delaySeconds, deliverAt,
 --          timerKey, uniqueUntil}, which mean the arguments of queen.push. queue and payload are required. delaySeconds
---          is a number, and deliverAt a time such as "2026-12-25T14:00:00Z". Unknown keys are refused.
+--          is a number, and deliverAt a time such as "2026-12-25T14:00:00Z"; without a zone, it is in the session's.
+--          Unknown keys are refused. Cast a value of the type json or jsonb with `::text`.
 -- Result: One row for each item, in order, as in queen.push.
 -- Errors: The same as in queen.push, with the index of the item; QN008 (items is not an array of such objects); 22007
 --         (deliverAt is not a time); 22P02 (traceId is not a UUID). After an error, no message is stored.

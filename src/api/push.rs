@@ -10,7 +10,7 @@ use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Interval, Json, Jsonb, NoArguments, Timestamp, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
-use crate::pg::{clock, schedule};
+use crate::pg::{clock, jsonb, schedule};
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
@@ -256,6 +256,11 @@ fn checked_item<'a>(
     let at = options.deliver_at.as_deref().map(|text| times::read(text, ITEM_KEYS.deliver_at)).transpose()?;
     let due = ITEM_KEYS.due_time(delayed, at, options.timer_key.as_deref())?;
     let mut push = checked(tables, tenant, item, Interface::Sql)?;
+    // Consumers get headers only as jsonb.
+    if push.headers.as_deref().is_some_and(|headers| !jsonb::accepts(headers)) {
+        let problem = r"headers must be valid as jsonb, so without \u0000, lone surrogates and huge numbers";
+        return Err(error(ErrorKind::InvalidPayload, problem));
+    }
     push.unique_until = ITEM_KEYS.uniqueness(options.unique_until.as_deref(), &push, due)?;
     Ok((push, due))
 }
@@ -273,6 +278,9 @@ arguments! {
 
 pub fn push_batch(call: &Call, args: PushBatchArguments<'_>) -> Result<Datum> {
     let items = payload::parse_push_items(args.items.0)?;
+    if let Some(key) = payload::ignored_option(args.items.0) {
+        pgrx::warning!("push_batch ignores the key {key}; use queen.push_items, which obeys it");
+    }
     let results = push_now(&Tables::default(), settings::tenant()?, items, Interface::Sql)?;
     let mut rows = call.rows();
     for (n, (push, pushed)) in results.iter().enumerate() {

@@ -39,6 +39,11 @@ pub(super) unsafe fn text_of<'a>(datum: Datum) -> &'a [u8] {
     }
 }
 
+/// Returns whether jsonb can represent this JSON text.
+pub fn accepts(text: &str) -> bool {
+    jsonb::from_text(text).is_some() || parse(text).is_some()
+}
+
 /// Parses JSON text. Returns `None` if jsonb cannot represent the text, because it contains `\u0000`, a lone surrogate,
 /// a number out of range, or too many nesting levels.
 pub(super) fn parse(text: &str) -> Option<Datum> {

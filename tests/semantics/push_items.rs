@@ -120,6 +120,7 @@ async fn a_refused_item_is_named_and_nothing_of_its_call_is_stored() {
         (r#""headers": []"#, "QN002", "headers must be a JSON object"),
         (r#""partition": """#, "QN001", "partition"),
         (r#""transactionId": "\u0000""#, "QN004", "control"),
+        (r#""headers": {"tenant": "acme", "note": "\u0000"}"#, "QN002", "jsonb"),
         (r#""traceId": "7""#, "22P02", "is not a UUID"),
         (r#""delaySeconds": "5""#, "QN008", "delaySeconds must be a number"),
         (r#""delaySeconds": 1e999"#, "QN030", "queen.timer_horizon_days"),
@@ -159,4 +160,21 @@ async fn one_call_creates_at_most_ten_thousand_queues() {
         "SELECT json_agg(i)::text FROM (SELECT 'q' || n AS queue, 1 AS payload FROM generate_series(0, 10000) n) i";
     let (_, message) = Db::new().await.error(&format!("SELECT queen.push_items(({items}))")).await;
     assert_eq!(message, "the call has 10001 new queues, the limit is 10000");
+}
+
+#[tokio::test]
+async fn text_that_is_no_array_is_named() {
+    let db = Db::new().await;
+    for (items, advice) in [(r#"{"queue": "q"}"#, "one object"), (r#""[]""#, "encoded twice"), ("", "begin with [")] {
+        let (state, message) = db.error(&format!("SELECT FROM {}", call(items))).await;
+        assert!(state == "QN008" && message.contains(advice), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn push_batch_warns_of_an_option_that_only_push_items_obeys() {
+    let db = Db::new().await;
+    let warns = |item: &str| db.notices(&format!("SELECT queen.push_batch('[{item}]')")).contains("delaySeconds; use");
+    assert!(warns(r#"{"queue": "q", "payload": 1, "delaySeconds": 60}"#));
+    assert!(!warns(r#"{"queue": "q", "payload": {"delaySeconds": 60}, "deliverAt": null}"#));
 }

@@ -119,8 +119,26 @@ pub fn parse_items_with_options(json: &str) -> Result<Vec<(PushItem<'_>, PushOpt
         PayloadError::NotAList { what, problem } if json.trim_start().starts_with('[') => {
             PayloadError::NotAList { what, problem: format!("item {complete}: {problem}") }
         }
+        PayloadError::NotAList { what, .. } => {
+            let problem = match json.trim_start().bytes().next() {
+                Some(b'{') => "it is one object; put it between [ and ]",
+                Some(b'"') => "it is a JSON string; was it encoded twice?",
+                _ => "it must begin with [",
+            };
+            PayloadError::NotAList { what, problem: problem.to_owned() }
+        }
         error => error,
     })
+}
+
+/// Returns a key of [`PushOptions`] that one of the items has, and that [`parse_push_items`] ignores.
+pub fn ignored_option(json: &str) -> Option<&'static str> {
+    const KEYS: [&str; 4] = ["delaySeconds", "deliverAt", "timerKey", "uniqueUntil"];
+    // Searching the text is much cheaper than parsing it again.
+    KEYS.iter().find(|key| json.contains(**key))?;
+    let found =
+        raw::list(json, "items", &KEYS, |_, fields| Ok(fields.iter().position(|&one| raw::not_null(one).is_some())));
+    found.ok()?.into_iter().flatten().next().map(|at| KEYS[at])
 }
 
 fn unknown_key(index: usize, key: &str, known: &[&str]) -> PayloadError {
