@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::jsonb;
+use crate::pg::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
 
 /// A value of a table column, of an index condition, or of a SQL function's result.
@@ -163,11 +164,6 @@ impl RowBuffer {
         self.used += words;
         place.cast()
     }
-}
-
-pub(super) fn varlena(bytes: &[u8]) -> Datum {
-    // SAFETY: PostgreSQL reads only within the slice. If `bytes` is longer than 1 GiB, `palloc` raises an error.
-    unsafe { Datum::from(pg_sys::cstring_to_text_with_len(bytes.as_ptr().cast(), bytes.len() as i32)) }
 }
 
 /// Returns the bytes of a varlena datum, after fetching them from TOAST and decompressing them if necessary. The

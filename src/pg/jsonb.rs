@@ -2,7 +2,7 @@
 //! The install script ensures the UTF8 database that the former assumes.
 #![allow(unsafe_code)]
 
-use crate::pg::datum::varlena;
+use crate::pg::varlena::varlena;
 use pgrx::pg_sys::{self, Datum};
 use queen_core::jsonb;
 use std::cell::Cell;

@@ -37,5 +37,6 @@ mod table_writer;
 pub mod timestamp;
 pub mod transaction;
 pub mod unique_row;
+mod varlena;
 pub mod waiters;
 pub mod worker;

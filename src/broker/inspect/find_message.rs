@@ -1,7 +1,7 @@
 //! Finds messages by their transaction id, the text by which queen recognises a repeated push. A search for a message
 //! is equally fast in small and in large partitions.
 
-use crate::broker::inspect::late_ids;
+use crate::broker::inspect::late_ids::{self, MAX_DELAY_TO_FIND_BY_TIME};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
@@ -9,17 +9,6 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::{segment, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
-
-/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
-/// lookup table `transaction_id` lists the messages that a search by timestamp cannot find: those stored more than 10
-/// ms after their id was generated, and those whose producer chose their transaction id.
-const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
-
-/// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
-pub fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
-    id::unix_micros(message_id)
-        .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))
-}
 
 /// The offset, the id and the storage time of a message that was found by its transaction id.
 #[derive(Clone, Copy, Debug)]

@@ -4,14 +4,25 @@
 //! longer. So neighbours whose ids are in one block share a row, which leads to their segment. Releases up to 0.1.0 have
 //! written a row for each message.
 
-use crate::broker::inspect::find_message::is_found_by_time;
 use crate::error::Result;
+use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::segment::{self, Stored};
 use crate::tables::transaction_id;
 use queen_core::id;
 use queen_core::segment::{Segment, transaction_hash};
 use xxhash_rust::xxh3::xxh3_64;
+
+/// A search by message id reads the messages stored up to this many microseconds after the timestamp in the id. The
+/// lookup table `transaction_id` lists the messages that a search by timestamp cannot find: those stored more than 10
+/// ms after their id was generated, and those whose producer chose their transaction id.
+pub const MAX_DELAY_TO_FIND_BY_TIME: i64 = 10_000;
+
+/// Returns whether a message was stored so soon after the timestamp in its id that a search by this timestamp finds it.
+fn is_found_by_time(message_id: u128, created_at: i64) -> bool {
+    id::unix_micros(message_id)
+        .is_some_and(|t| (0..=MAX_DELAY_TO_FIND_BY_TIME).contains(&(created_at - clock::from_unix(t))))
+}
 
 /// The ids of a block differ only in this many low bits. Stored rows depend on it.
 const BLOCK_BITS: u32 = 10;

@@ -170,7 +170,7 @@ fn optional_text<'a>(
     problem: &'static str,
 ) -> Result<Option<Cow<'a, str>>, PayloadError> {
     let Some(raw) = raw::not_null(raw) else { return Ok(None) };
-    raw::text(raw).map(Some).ok_or_else(|| PayloadError::Item { what: "push", index, problem })
+    raw::text(raw).map(Some).ok_or(PayloadError::Item { what: "push", index, problem })
 }
 
 fn item<'a>(index: usize, fields: [Option<&'a str>; 8]) -> Result<PushItem<'a>, PayloadError> {
