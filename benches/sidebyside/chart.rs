@@ -37,8 +37,8 @@ pub fn draw(results: &Results) -> String {
     let (shapes, height, table_x, line_top) = (shapes.join("\n"), y + 8, LEFT + scale as usize, TOP - 6);
     // The background is opaque, so that the text is readable on a dark page.
     format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12">
-<rect width="100%" height="100%" fill="#fff"/>
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="-16 0 {WIDTH} {height}" font-family="sans-serif" font-size="12">
+<rect x="-16" width="100%" height="100%" fill="#fff"/>
 <text x="{LEFT}" y="22" font-size="14" font-weight="bold">PostgreSQL's CPU time per message (shorter is better)</text>
 <text x="{table_x}" y="{line_top}" dy="-3" text-anchor="middle" fill="#555">job table = 1</text>
 <path d="M{table_x} {line_top}V{y}" stroke="#999" stroke-dasharray="3"/>
