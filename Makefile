@@ -2,6 +2,8 @@
 
 # Selects the PostgreSQL.
 PG_CONFIG ?= /usr/lib/postgresql/15/bin/pg_config
+# The build profile of `up`, `demo` and `shards`. Use `release` for measurements.
+PROFILE ?= quick
 BIOME_VERSION = 2.6.11
 
 export PG_CONFIG
@@ -10,6 +12,8 @@ export PGRX_PG_CONFIG_PATH := $(PG_CONFIG)
 PG_MAJOR = $(shell $(PG_CONFIG) --version 2>/dev/null | sed 's/[^0-9]*\([0-9]*\).*/\1/')
 PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
 CARGO ?= cargo
+# Runs a command that installs queen, in a private copy of PostgreSQL if this user cannot write to the original.
+WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$PG_CONFIG
 
 .DEFAULT_GOAL := help
 .PHONY: help console console-packages python-packages typescript-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
@@ -21,10 +25,10 @@ help: ## list the targets
 	@echo "PG_CONFIG selects the PostgreSQL (now: $(PG_CONFIG))."
 
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
-	demo/run.sh
+	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) demo/run.sh
 
 test: test-prerequisites ## run all tests but the long and random ones, see tests/README.md
-	scripts/test.sh
+	@$(WRITABLE) scripts/test.sh
 
 test-long: test-prerequisites assert-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
 	@scripts/prerequisites.sh patroni
@@ -41,12 +45,12 @@ test-sdk: install ## run the tests of the published SDKs against the sidecar; ne
 	$(CARGO) build --release -p queen-sidecar
 	tests/sdk/run.sh
 
-up: prerequisites ## start PostgreSQL and the sidecar in the background, and print their URLs
-	scripts/up.sh
+up: prerequisites ## start PostgreSQL and then the sidecar in the background, and print their URLs
+	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/up.sh
 
 shards: prerequisites ## start two shards, a router and a sidecar in the background, see docs/guides/several-servers.md
 	@scripts/prerequisites.sh plproxy
-	scripts/shards.sh
+	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) scripts/shards.sh
 
 down: ## stop them, and keep the data
 	scripts/down.sh

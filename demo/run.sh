@@ -6,8 +6,8 @@ source "$(dirname "$0")/../scripts/cluster.sh"
 source "$(dirname "$0")/../scripts/sidecar.sh"
 source "$(dirname "$0")/screen.sh"
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" release
-(cd "$root" && "${CARGO:-cargo}" build --release -p queen-sidecar)
+"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
+build_sidecar
 
 folder=$(server mktemp -d /tmp/queen-demo-XXXXXX)
 clean_up() {

@@ -105,7 +105,13 @@ command -v apt-get >/dev/null || {
 }
 
 as_root=()
-if [ "$(id -u)" != 0 ]; then as_root=(sudo); fi
+if [ "$(id -u)" != 0 ]; then
+    command -v sudo >/dev/null || {
+        echo "these packages are missing, and there is no sudo here; root must run: apt-get install ${packages[*]}" >&2
+        exit 1
+    }
+    as_root=(sudo)
+fi
 
 # Debian's package would create a cluster and start it on the default port. This policy prevents the start of services
 # during the installation.

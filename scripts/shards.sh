@@ -12,8 +12,8 @@ port=${QUEEN_SHARDS_PGPORT:-6550}
 servers=("$folder-router" "$folder-shard0" "$folder-shard1")
 router=${servers[0]}
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" release
-(cd "$root" && "${CARGO:-cargo}" build --release -p queen-sidecar)
+"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
+build_sidecar
 
 # sql SERVER: runs the SQL from stdin in the server's database `queen`.
 sql() { "$bin/psql" -XqAt -h "${servers[$1]}" -p $((port + $1)) -U postgres -d queen -v ON_ERROR_STOP=1 >/dev/null; }

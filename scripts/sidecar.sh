@@ -1,8 +1,12 @@
 # Source this file after cluster.sh. Its functions start and stop the sidecar, queen's HTTP server, for such a cluster.
 # It connects through the cluster's socket, with a login that has only the role queen_sidecar.
 
-# sidecar_program: prints the path of the program that `cargo build --release` makes.
-sidecar_program() { printf '%s\n' "${CARGO_TARGET_DIR:-$root/target}/release/queen"; }
+profile=${QUEEN_PROFILE:-release}
+
+build_sidecar() { (cd "$root" && "${CARGO:-cargo}" build --profile "$profile" -p queen-sidecar); }
+
+# sidecar_program: prints the path of the program that build_sidecar makes.
+sidecar_program() { printf '%s\n' "${CARGO_TARGET_DIR:-$root/target}/${profile/#dev/debug}/queen"; }
 
 # sidecar_pid FOLDER: prints the process id of the running sidecar, or nothing.
 sidecar_pid() {

@@ -1,6 +1,7 @@
 #!/bin/bash
-# Builds and installs the extension, and starts a PostgreSQL cluster with it and the sidecar in the background. If they are
-# running, restarts them only if their port or program has changed. Updates databases with an older extension.
+# Builds and installs the extension, starts a PostgreSQL cluster with it in the background, and then does the same for the
+# sidecar. If they are running, restarts them only if their port or program has changed. Updates databases with an older
+# extension.
 # QUEEN_PGPORT      PostgreSQL's port on 127.0.0.1 (default: 6542)
 # QUEEN_HTTP_PORT   the sidecar's port on 127.0.0.1 (default: 6632)
 # QUEEN_DATA        folder of the cluster (default: below /var/tmp)
@@ -12,10 +13,8 @@ source "$(dirname "$0")/up-folder.sh"
 port=${QUEEN_PGPORT:-6542}
 http_port=${QUEEN_HTTP_PORT:-6632}
 
-"${CARGO:-cargo}" xtask install "$PG_CONFIG" release
-(cd "$root" && "${CARGO:-cargo}" build --release -p queen-sidecar)
+"${CARGO:-cargo}" xtask install "$PG_CONFIG" "$profile"
 build=$(sha256sum <"$("$PG_CONFIG" --pkglibdir)/queen.so")
-http_build=$(sha256sum <"$(sidecar_program)")
 
 private_folder "$folder"
 if ! server test -e "$folder/data/PG_VERSION"; then
@@ -53,7 +52,12 @@ fi
 "${psql[@]}" -d queen -c "SET client_min_messages = warning; CREATE EXTENSION IF NOT EXISTS queen"
 PSQL=$bin/psql "$root/scripts/update-databases.sh" -h "$folder" -p "$port" -U postgres
 
-wanted="$http_port $port $http_build"
+url="postgresql://postgres:$(server cat "$folder/password")@127.0.0.1:$port/queen"
+printf '\nPostgreSQL runs with queen. Connect in another terminal:\n\n    psql "%s"\n\n' "$url"
+echo "Now building the sidecar, which serves HTTP and the web console. SQL does not need it; Ctrl+C skips it."
+build_sidecar
+
+wanted="$http_port $port $(sha256sum <"$(sidecar_program)")"
 if [ -n "$(sidecar_pid "$folder")" ] && [ "$(server cat "$folder/started-http" 2>/dev/null)" != "$wanted" ]; then
     echo "restarting the sidecar, because a port or its program has changed"
     stop_sidecar "$folder"
@@ -66,6 +70,5 @@ fi
 echo "PostgreSQL and the sidecar are running; 'make down' stops them. Their data and logs are in $folder"
 echo "The web console is at http://127.0.0.1:$http_port/"
 echo "QUEEN_URL=http://127.0.0.1:$http_port"
-url="postgresql://postgres:$(server cat "$folder/password")@127.0.0.1:$port/queen"
 echo "DATABASE_URL=$url"
 echo "psql \"$url\""
