@@ -304,7 +304,16 @@ unsafe fn elements<'a, T: ArgumentType<'a>>(datum: Datum, element: Oid) -> Resul
             return Err(error(ErrorKind::InvalidArgument, "the array must have one dimension"));
         }
         let (mut items, mut nulls, mut count) = (std::ptr::null_mut(), std::ptr::null_mut(), 0);
-        pg_sys::deconstruct_array(array, element, -1, false, b'i' as i8, &mut items, &mut nulls, &mut count);
+        pg_sys::deconstruct_array(
+            array,
+            element,
+            -1,
+            false,
+            b'i' as std::ffi::c_char,
+            &mut items,
+            &mut nulls,
+            &mut count,
+        );
         (0..count as usize)
             .map(|i| if *nulls.add(i) { Ok(None) } else { T::from_datum(*items.add(i)).map(Some) })
             .collect()
