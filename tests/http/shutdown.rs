@@ -151,5 +151,6 @@ async fn check_responses_without_a_database(cluster: &'static Cluster, http: &Si
         assert!(began.elapsed() < Duration::from_secs(30), "pushes still fail after the database has started");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(payloads_of(&http.pop("q", "").await), [1]);
+    // The database call of the ended poll may get its connection only now. It then takes the message and releases it.
+    assert_eq!(payloads_of(&http.pop("q", "wait=true&timeout=20000").await), [1]);
 }
