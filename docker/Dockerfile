@@ -1,7 +1,7 @@
 # Two images on Debian 12: PostgreSQL 15 with the extension, and the HTTP server.
 #   docker build -f docker/Dockerfile --target postgres -t queen-postgres .
 #   docker build -f docker/Dockerfile --target sidecar  -t queen-sidecar .
-# docker/compose.yml starts both.
+# docker/compose.yml starts both. official.Dockerfile builds on the official image instead, whose volumes differ.
 
 FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update \

@@ -12,6 +12,7 @@ services:
     volumes: ["data:/var/lib/postgresql/data"]
     ports: ["127.0.0.1:5432:5432"]
     shm_size: 256m
+    stop_grace_period: 1m
   sidecar:
     build: { context: .., dockerfile: docker/Dockerfile, target: sidecar }
     environment:
@@ -22,6 +23,8 @@ services:
     secrets: [http]
     volumes: ["buffer:/var/lib/queen"]
     ports: ["127.0.0.1:6632:6632"]
+    # This must be longer than QUEEN_DRAIN_SECONDS.
+    stop_grace_period: 30s
     depends_on:
       postgres: { condition: service_healthy }
 volumes: { data: {}, buffer: {} }

@@ -1,8 +1,17 @@
 #!/bin/sh
 # Entry point of the PostgreSQL image. A new volume gets a cluster with the database `queen`, the extension, and the login
 # queen_http of the HTTP server. Both passwords are required then: POSTGRES_PASSWORD(_FILE), QUEEN_HTTP_PASSWORD(_FILE).
-# Arguments go to the server: `-c max_connections=200`.
+# Options go to the server, with or without `postgres` before them: `-c max_connections=200`. Any other command is run.
 set -eu
+
+case ${1:--} in
+postgres) shift ;;
+-*) ;;
+*) exec "$@" ;;
+esac
+# A mounted folder often has a mode that PostgreSQL refuses. Only its owner can change that.
+mkdir -p "$PGDATA"
+if [ -O "$PGDATA" ] && [ -n "$(find "$PGDATA/" -maxdepth 0 -perm /027)" ]; then chmod 00700 "$PGDATA"; fi
 
 secret() { # secret NAME: its value, or that of the file which NAME_FILE names
     eval "value=\${$1:-} file=\${$1_FILE:-}"
