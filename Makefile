@@ -3,13 +3,13 @@
 # Selects the PostgreSQL.
 PG_CONFIG ?= /usr/lib/postgresql/15/bin/pg_config
 # The build profile of `up`, `demo` and `shards`. Use `release` for measurements.
-PROFILE ?= quick
+PROFILE = quick
 BIOME_VERSION = 2.6.11
 
 export PG_CONFIG
 export PGRX_PG_CONFIG_PATH := $(PG_CONFIG)
 
-PG_MAJOR = $(shell $(PG_CONFIG) --version 2>/dev/null | sed 's/[^0-9]*\([0-9]*\).*/\1/')
+PG_MAJOR = $(shell "$(PG_CONFIG)" --version 2>/dev/null | sed 's/[^0-9]*\([0-9]*\).*/\1/')
 PG_FEATURES = --no-default-features --features queen/pg$(PG_MAJOR)
 CARGO ?= cargo
 # Runs a command that installs queen, in a private copy of PostgreSQL if this user cannot write to the original.
@@ -18,7 +18,7 @@ WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$P
 .DEFAULT_GOAL := help
 .PHONY: help console console-packages python-packages typescript-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
-.PHONY: assert-prerequisites lint-prerequisites
+.PHONY: test-install package-libraries lint-workflows assert-prerequisites lint-prerequisites
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -33,6 +33,11 @@ test: test-prerequisites ## run all tests but the long and random ones, see test
 test-long: test-prerequisites assert-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
 	@scripts/prerequisites.sh patroni
 	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh
+	@$(MAKE) test-install
+
+test-install: package package-libraries ## install each part from its package and from git, and run the scripts of the images
+	tests/install/packages.sh
+	tests/install/images.sh
 
 test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
 	scripts/test-assert.sh
@@ -59,7 +64,7 @@ bench: install ## compare queen with other queues, and rewrite the benchmarks pa
 	benches/sidebyside/run.sh $(BENCH)
 
 lint: lint-quick lint-rust ## check formatting, scripts, dependencies, the built console, clippy, the install script and layers
-lint-quick: lint-format lint-scripts lint-dependencies lint-console
+lint-quick: lint-format lint-scripts lint-dependencies lint-console lint-workflows
 lint-rust: lint-schema lint-layers lint-clippy
 
 lint-format:
@@ -70,6 +75,8 @@ lint-dependencies:
 	scripts/check-dependencies.sh
 lint-console:
 	scripts/check-console.sh
+lint-workflows:
+	scripts/check-workflows.sh
 lint-schema:
 	$(CARGO) xtask schema --check
 lint-layers:
@@ -112,11 +119,14 @@ pictures: install console-packages ## take the manual's pictures of the web cons
 	demo/pictures.sh
 
 install: prerequisites ## build the extension, and install it into PostgreSQL; with DESTDIR, below that folder
-	$(CARGO) xtask install $(PG_CONFIG) release
+	$(CARGO) xtask install "$(PG_CONFIG)" release
 	@echo "To build the sidecar, queen's HTTP server, run: cargo build --release -p queen-sidecar"
 
 package: prerequisites ## pack the extension and the sidecar as .tar.gz and .deb in target/package/
-	$(CARGO) xtask package $(PG_CONFIG)
+	$(CARGO) xtask package "$(PG_CONFIG)"
+
+package-libraries: ## pack the libraries for jobs in target/package/
+	scripts/package-libraries.sh
 
 prerequisites:
 	@scripts/prerequisites.sh

@@ -1,0 +1,107 @@
+# Tests a tag on both architectures, and attaches the packages, images and libraries to a draft of its release.
+# It publishes nothing: docs/internals/updates.md has the steps of a release.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: rust:1.95-bookworm
+      options: --init --shm-size=1g
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make test
+
+  server:
+    strategy:
+      fail-fast: false
+      matrix:
+        arch: [amd64, arm64]
+        postgres: [15, 16, 17, 18]
+    runs-on: ${{ matrix.arch == 'arm64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
+    timeout-minutes: 90
+    env:
+      ARCH: ${{ matrix.arch }}
+      PG_MAJOR: ${{ matrix.postgres }}
+    steps:
+      - uses: actions/checkout@v4
+      - name: Build the packages and images
+        run: |
+          build() { docker build -f docker/official.Dockerfile --build-arg PG_MAJOR "$@" .; }
+          out=$RUNNER_TEMP/out
+          build --target packages --output "$out"
+          build -t "queen:$PG_MAJOR"
+          build --target files -t "queen-files:$PG_MAJOR"
+          images=("queen:$PG_MAJOR" "queen-files:$PG_MAJOR")
+          rm "$out/SHA256SUMS"
+          # The sidecar is the same for all versions of PostgreSQL.
+          if [ "$PG_MAJOR" = 15 ]; then
+            docker build -f docker/Dockerfile --target postgres -t queen-postgres .
+            docker build -f docker/Dockerfile --target sidecar -t queen-sidecar .
+            images+=(queen-postgres queen-sidecar)
+          else
+            rm "$out"/queen-sidecar_*.deb
+          fi
+          docker save "${images[@]}" | gzip >"$out/images-pg$PG_MAJOR-$ARCH.tar.gz"
+      - name: Deliver a scheduled message in the image, started with only a password
+        run: |
+          docker run --detach --name queen -e POSTGRES_PASSWORD=test "queen:$PG_MAJOR"
+          sql() { docker exec -e PGPASSWORD=test queen psql -XqAt -h 127.0.0.1 -U postgres -v ON_ERROR_STOP=1 "$@"; }
+          for _ in $(seq 60); do if sql -c 'SELECT 1'; then break; fi; sleep 1; done
+          sql -c 'CREATE DATABASE shop'
+          sql -d shop -c "SELECT FROM queen.pop('jobs')" -c "SELECT FROM queen.push('jobs', '7', delay => '1 s')"
+          sql -d shop -c "CALL queen.wait('jobs', '__QUEUE_MODE__', 30000)"
+          test "$(sql -d shop -c "SELECT payload FROM queen.pop('jobs')")" = 7
+      - uses: actions/upload-artifact@v4
+        with:
+          name: pg${{ matrix.postgres }}-${{ matrix.arch }}
+          path: ${{ runner.temp }}/out
+
+  libraries:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make package-libraries
+      - uses: actions/upload-artifact@v4
+        with:
+          name: libraries
+          path: |
+            target/package/*.whl
+            target/package/*.tgz
+            target/package/*.crate
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: [test, server, libraries]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum -- * >"$RUNNER_TEMP/SHA256SUMS"
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "queen $GITHUB_REF_NAME" \
+            --notes 'See CHANGELOG.md.' ./* "$RUNNER_TEMP/SHA256SUMS"
