@@ -3,6 +3,7 @@
 
   fill    --dsn DSN --expect FILE [--freeze]   stores a data set in an empty database, and writes what must stay true
   check   --dsn DSN --expect FILE              compares everything, then pushes and pops on (use a copy: it changes data)
+  gaps    --dsn DSN --expect FILE              fails if a dumped table or column is empty, and FILE has no reason for that
   surface --dsn DSN                            prints the public functions, types, views, roles and settings as JSON
   compat  --dsn DSN --surface FILE             fails if something in FILE is gone, has moved, or has lost a right
   schema  --dsn DSN [--same-as DSN]            prints every object of the extension, or compares two databases
@@ -18,6 +19,7 @@ import sys
 
 from catalog import schema
 from checks import check
+from gaps import gaps
 from stored_data import fill
 from surface import compat, surface
 
@@ -26,7 +28,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     made = {}
-    for command in (fill, check, surface, compat, schema):
+    for command in (fill, check, gaps, surface, compat, schema):
         made[command] = commands.add_parser(command.__name__)
         made[command].add_argument("--dsn", required=True)
         made[command].set_defaults(command=command)
@@ -35,6 +37,7 @@ def main():
         "--freeze", action="store_true", help="keep leases, pauses, plans and timers alive for 50 years"
     )
     made[check].add_argument("--expect", required=True)
+    made[gaps].add_argument("--expect", required=True)
     made[compat].add_argument("--surface", required=True)
     made[compat].add_argument(
         "--allow", action="append", default=[], metavar="NAME", help="accept changes of this object"

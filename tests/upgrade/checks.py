@@ -5,30 +5,10 @@ import time
 from functools import partial
 
 import psycopg
-from database import ONCE, THIRD_TENANT, Database
+from comparison import expect
+from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
+from job_checks import JOB_CHECKS
 from questions import answer, each_question
-
-
-def differences(wanted, found, path=""):
-    """Yields what `found` lacks. It may have more keys than `wanted`, because new columns are allowed."""
-    if isinstance(wanted, dict) and isinstance(found, dict):
-        for key, value in wanted.items():
-            yield from differences(value, found[key], f"{path}.{key}") if key in found else [f"{path}.{key} is gone"]
-    elif isinstance(wanted, list) and isinstance(found, list):
-        if len(wanted) != len(found):
-            yield f"{path} has {len(found)} elements instead of {len(wanted)}"
-        else:
-            for n, pair in enumerate(zip(wanted, found, strict=True)):
-                yield from differences(*pair, f"{path}[{n}]")
-    elif wanted != found:
-        yield f"{path} is {found!r:.80} instead of {wanted!r:.80}"
-
-
-def expect(wanted, found):
-    problems = list(differences(wanted, found))
-    assert not problems, "; ".join(problems[:3]).strip() + (
-        f" (and {len(problems) - 3} more)" if len(problems) > 3 else ""
-    )
 
 
 def drain(db, queue, group, partition=None):
@@ -227,6 +207,13 @@ def steps(db, facts):
             expect([{"timer_key": "sealed"}], db.rows("SELECT timer_key FROM queen.timers"))
 
         yield "timers are cancelled, replaced and fired", timers
+
+    def check_jobs(job_check):
+        with db.as_tenant(JOBS_TENANT):
+            job_check(db, facts["jobs"])
+
+    for job_check in JOB_CHECKS if "jobs" in facts else []:
+        yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
 
     yield "user function that pushes", lambda: expect("queued", db.one("SELECT shop.notify('1')"))
 

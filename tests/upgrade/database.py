@@ -1,6 +1,7 @@
 """A connection with the calls that the other modules share."""
 
 import time
+from contextlib import contextmanager
 
 import psycopg
 from psycopg.rows import dict_row
@@ -9,6 +10,7 @@ from psycopg.types.json import Jsonb
 TEST_KEY = "fixture:" + "0123456789abcdef" * 4
 OTHER_TENANT = "00000000-0000-0000-0000-0000000000b2"
 THIRD_TENANT = "00000000-0000-0000-0000-0000000000c3"
+JOBS_TENANT = "00000000-0000-0000-0000-0000000000d4"
 WEEK = 7 * 24 * 3600
 ONCE = "0190aaaa-0000-7000-8000-00000000000f"
 
@@ -22,6 +24,16 @@ class Database:
         self.connection = psycopg.connect(self.dsn, autocommit=True, row_factory=dict_row, prepare_threshold=None)
         self.connection.execute("SET timezone = 'UTC'; SET statement_timeout = '60s'; SET search_path = pg_catalog")
         self.connection.execute(f"SET queen.encryption_keys = '{TEST_KEY}'")
+
+    @contextmanager
+    def as_tenant(self, tenant):
+        """Makes the calls of the block as this tenant. None is the default one."""
+        self.rows(f"SET queen.tenant = '{tenant}'" if tenant else "RESET queen.tenant")
+        try:
+            yield
+        finally:
+            if not self.connection.closed:
+                self.rows("RESET queen.tenant")
 
     def rows(self, sql, *values):
         cursor = self.connection.execute(sql, values or None)
@@ -95,3 +107,11 @@ class Database:
                 break
             time.sleep(0.1)
         return state
+
+    def run_timers_until(self, condition, *values):
+        for _ in range(300):
+            self.rows("CALL queen.run_timers()")
+            if self.one(condition, *values):
+                return
+            time.sleep(0.1)
+        raise AssertionError(f"this does not become true: {condition}")

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from database import OTHER_TENANT
+from database import JOBS_TENANT, OTHER_TENANT
 
 # Columns whose values depend on the clock, or that are documented as opaque.
 UNSTABLE = {
@@ -52,6 +52,17 @@ def questions(facts):
     return asked
 
 
+def job_questions(jobs):
+    """Returns the queries that only the tenant of stored_jobs.py is asked."""
+    ids = ", ".join(f"('{name}', '{id}'::uuid)" for name, id in sorted(jobs["ids"].items()))
+    return {
+        "schedules": "SELECT to_jsonb(v) FROM queen.schedules v ORDER BY queue, name",
+        "job states": f"SELECT jsonb_build_object(name, queen.job_state('jobs.work', id, 'workers')) FROM (VALUES {ids}) v(name, id)",
+        "failures": "SELECT to_jsonb(f) - 'last_hour' FROM queen.dlq_failures() f ORDER BY queue, fingerprint",
+        "records of plans": "SELECT to_jsonb(r) FROM queen.replay_plans p, queen.dlq_plan_records(p.plan_id) r ORDER BY p.planned_at",
+    }
+
+
 def compact(value):
     if isinstance(value, dict):
         return {key: compact(item) for key, item in value.items() if key not in UNSTABLE}
@@ -63,16 +74,17 @@ def compact(value):
 
 
 def answer(db, tenant, sql):
-    db.rows(f"SET queen.tenant = '{OTHER_TENANT}'" if tenant == "other" else "RESET queen.tenant")
-    try:
+    with db.as_tenant(tenant):
         return [compact(next(iter(row.values()))) for row in db.rows(sql)]
-    finally:
-        if not db.connection.closed:
-            db.rows("RESET queen.tenant")
 
 
 def each_question(facts):
     for name, sql in questions(facts).items():
-        yield name, "default", sql
+        yield name, None, sql
         if name in ("queues", "messages", "positions", "dead letters", "events"):
-            yield f"{name} of the other tenant", "other", sql
+            yield f"{name} of the other tenant", OTHER_TENANT, sql
+        if "jobs" in facts and not name.startswith(("user", "trace", "ancestry")):
+            yield f"{name} of the jobs", JOBS_TENANT, sql
+    if "jobs" in facts:
+        for name, sql in job_questions(facts["jobs"]).items():
+            yield name, JOBS_TENANT, sql

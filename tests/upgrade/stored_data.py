@@ -6,8 +6,10 @@ import time
 
 import psycopg
 from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
+from gaps import REASONS, report_gaps
 from psycopg.types.json import Jsonb
 from questions import answer, each_question
+from stored_jobs import fill_jobs
 
 
 def fill_messages(db, facts):
@@ -210,21 +212,19 @@ def fill_user_objects(db):
 
 
 def freeze(db):
-    """Moves every deadline 50 years ahead, so that a dump still has live leases when it is restored years later.
-    This is the only step that writes to queen's tables."""
+    """Moves every deadline about 50 years ahead, so that a dump still has live leases when it is restored years later."""
     for table, columns in {
         "cursor": ["expires_at", "not_before", "hint_at"],
         "ready": ["due_at"],
         "delivery": ["due_at"],
-        "timer": ["deliver_at", "due_at"],
     }.items():
         for column in columns:
-            if db.one(
-                "SELECT count(*) FROM pg_attribute WHERE attrelid = to_regclass(%s) AND attname = %s",
-                f"queen.{table}",
-                column,
-            ):
-                db.rows(f"UPDATE queen.{table} SET {column} = {column} + '18000 days' WHERE {column} > now() + '1 day'")
+            db.rows(f"UPDATE queen.{table} SET {column} = {column} + '18000 days' WHERE {column} > now() + '1 day'")
+    # A whole number of leap years keeps the times of a schedule among those of its expression.
+    db.rows("""
+        UPDATE queen.timer SET deliver_at = deliver_at + '48 years', due_at = due_at + '48 years',
+                               next_run_at = next_run_at + '48 years'
+         WHERE due_at > now() + '1 day' OR cron IS NOT NULL""")
     db.rows("""
         UPDATE queen.processed_message SET at = at + '18000 days';
         UPDATE queen.replay_plan SET expires_at = expires_at + '18000 days';
@@ -242,10 +242,11 @@ def fill(options):
         if not db.one("SELECT to_regrole(%s)", role):
             db.rows(f"CREATE ROLE {role}")
     db.rows("GRANT queen_operator TO upg_operator")
-    facts = {"leases": [], "plans": {}}
+    facts = {"leases": [], "plans": {}, "gaps": REASONS}
     fill_messages(db, facts)
     fill_dead_letters(db, facts)
     fill_newer_features(db, facts)
+    fill_jobs(db, facts)
     fill_user_objects(db)
     if options.freeze:
         freeze(db)
@@ -253,4 +254,4 @@ def fill(options):
     with open(options.expect, "w") as file:
         json.dump(facts, file, separators=(",", ":"), sort_keys=True)
     print(f"{sum(map(len, facts['answers'].values()))} rows recorded")
-    return 0
+    return report_gaps(db, REASONS)
