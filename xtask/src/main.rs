@@ -1,4 +1,4 @@
-//! Builds, installs and packages the extension.
+//! Builds, installs, packages and releases the extension.
 //!
 //! ```text
 //! cargo xtask schema                           print the install script
@@ -6,10 +6,12 @@
 //! cargo xtask layers                           check which module uses which, see layers.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/
+//! cargo xtask release NEXT [--tested]          release this version, and begin the version NEXT
 //! ```
 //!
 //! `PG_CONFIG` selects the PostgreSQL. Its default is the environment variable `PGRX_PG_CONFIG_PATH`, or else
 //! `pg_config`. The default `PROFILE` is `release`. With `DESTDIR`, `install` writes below that folder.
+//! `--tested` leaves out the long tests, for a commit that has passed them.
 
 mod backslashes;
 mod build;
@@ -19,6 +21,7 @@ mod licences;
 mod package;
 mod postgres;
 mod reference;
+mod release;
 mod released;
 mod rust_paths;
 mod schema;
@@ -38,7 +41,8 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const USAGE: &str = "usage: cargo xtask schema [--write | --check]
        cargo xtask layers
        cargo xtask install [PG_CONFIG] [PROFILE]
-       cargo xtask package [PG_CONFIG]";
+       cargo xtask package [PG_CONFIG]
+       cargo xtask release NEXT_VERSION [--tested]";
 
 fn main() -> ExitCode {
     match run() {
@@ -67,6 +71,10 @@ fn run() -> Result<()> {
             install::run(&root, &Postgres::find(rest.first().copied())?, rest.get(1).copied().unwrap_or("release"))?
         }
         ["package", rest @ ..] if rest.len() <= 1 => package::run(&root, &Postgres::find(rest.first().copied())?)?,
+        ["release", next] => release::run(&root, &Postgres::find(None)?, next, release::Tests::Run)?,
+        ["release", next, "--tested"] | ["release", "--tested", next] => {
+            release::run(&root, &Postgres::find(None)?, next, release::Tests::HavePassed)?
+        }
         _ => bail!("{USAGE}"),
     }
     Ok(())

@@ -29,6 +29,14 @@ pub fn of(root: &Path, extension: &str) -> Result<Vec<Release>> {
     Ok(releases)
 }
 
+/// Adds scripts to the list, so that they cannot change any more.
+pub fn add(root: &Path, scripts: &[&str]) -> Result<()> {
+    let output = Command::new("sha256sum").args(scripts).current_dir(root).output().wrap_err("cannot run sha256sum")?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim_end());
+    let list = [fs::read(root.join(LIST))?, output.stdout].concat();
+    fs::write(root.join(LIST), list).wrap_err_with(|| format!("cannot write {LIST}"))
+}
+
 /// Fails if a released script has changed.
 pub fn check(root: &Path) -> Result<()> {
     let output = Command::new("sha256sum")
