@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("queen_jobs")
 
-LIBRARY = "python 0.2.0"
+LIBRARY = "python 0.3.0"
 
 PERIOD = 10.0
 """The time between two reports, in seconds."""
