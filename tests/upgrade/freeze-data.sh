@@ -10,7 +10,8 @@ source scripts/cluster.sh
 QUEEN_PROFILE=dev source scripts/sidecar.sh
 
 make --silent python-packages
-"$cargo" build "${packages[@]}" --bin queen
+# With a test among the targets, the dependencies have the features with which `make test` has built them.
+"$cargo" build "${packages[@]}" --bin queen --test upgrade
 
 folder=$(server mktemp -d /tmp/queen-freeze-XXXXXX)
 clean_up() {
