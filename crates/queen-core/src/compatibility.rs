@@ -5,6 +5,12 @@ use crate::names::{MAX_SHOWN_CHARS, cut};
 use crate::options::{Interface, Mode, OptionsError, Parallel, QueueOptions};
 use serde_json::{Map, Value};
 
+/// Returns the released versions, oldest first, and then the version of this build.
+fn versions() -> impl Iterator<Item = &'static str> {
+    let scripts = include_str!("../../../released.sha256").lines().filter_map(|line| line.split_once("/queen--"));
+    scripts.map(|(_, file)| file.trim_end_matches(".sql")).chain([env!("CARGO_PKG_VERSION")])
+}
+
 /// The release whose behaviour a database has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Compatibility {
@@ -22,12 +28,14 @@ impl Compatibility {
     pub fn of_release(release: Option<&str>) -> Result<Self, Error> {
         match release {
             Some("0.0.1") => Ok(Self::FirstRelease),
-            None | Some("0.1.0" | "0.2.0") => Ok(Self::Current),
+            None => Ok(Self::Current),
+            Some(later) if versions().any(|version| version == later) => Ok(Self::Current),
             Some(other) => Err(Error::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "unknown release \"{}\"; use '0.0.1' for its behaviour, or NULL, '0.1.0' or '0.2.0' for the current one",
-                    cut(other, MAX_SHOWN_CHARS)
+                    "unknown release \"{}\"; use '0.0.1' for its behaviour, or for the current one NULL or one of '{}'",
+                    cut(other, MAX_SHOWN_CHARS),
+                    versions().skip(1).collect::<Vec<_>>().join("', '")
                 ),
             )),
         }

@@ -17,7 +17,7 @@
 -- queen.default_parallel counts as not set.
 --
 -- Arguments:
---   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
+--   release  '0.0.1' for the behaviour of that release. NULL, or the number of a later release, for the current behaviour.
 -- Result: The same as in queen.compatibility.
 -- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
 -- Example: SELECT queen.set_compatibility(NULL);
