@@ -94,15 +94,16 @@ impl Table {
         self.writer.get_or_init(|| unsafe { TableWriter::open(self.rel, self.layout.columns) })
     }
 
-    /// Inserts a row. Raises the error 23505 if a unique index already has the row's key, as in SQL.
+    /// Inserts a row. Raises the error 23505 if a unique index already has the row's key, as in SQL. No write may break
+    /// a constraint even for a moment, because a logical subscriber repeats each of them.
     pub fn insert(&self, row: &[Value<'_>]) -> Tid {
-        self.put(row, Insertion::New).0
+        self.put(row, Insertion::New)
     }
 
     /// Inserts the new version of a row, whose old version the caller deletes. Passes PostgreSQL's "index unchanged"
     /// hint, so that B-tree indexes remove the entries of dead row versions without waiting for VACUUM.
     pub fn insert_next_state(&self, row: &[Value<'_>]) -> Tid {
-        self.put(row, Insertion::NextState).0
+        self.put(row, Insertion::NextState)
     }
 
     /// Replaces a row that no other transaction can change meanwhile. Any column may differ.
@@ -143,27 +144,12 @@ impl Table {
         }
     }
 
-    /// Inserts a row unless its key already exists in the table's first index, which must be unique. Returns `false`
-    /// and leaves no new row if a row with the same unique key exists, even one that another transaction is still
-    /// inserting or deleting.
-    pub fn insert_new(&self, row: &[Value<'_>]) -> bool {
-        let (mut tid, new) = self.put(row, Insertion::IfUnique(self.index(0)));
-        if !new {
-            // SAFETY: `tid` is the position of the row that was just inserted, for which no trigger has fired yet.
-            unsafe {
-                pg_sys::CommandCounterIncrement();
-                pg_sys::simple_heap_delete(self.rel, &mut tid);
-            }
-        }
-        new
-    }
-
-    fn put(&self, row: &[Value<'_>], insertion: Insertion) -> (Tid, bool) {
-        let direct = if matches!(insertion, Insertion::IfUnique(_)) { None } else { self.direct() };
+    fn put(&self, row: &[Value<'_>], insertion: Insertion) -> Tid {
+        let direct = self.direct();
         // SAFETY: the new row's values have the types of the table's columns, and stay valid during the insert.
         self.with_values(row, |values| unsafe {
             match direct {
-                Some(direct) => (direct.insert(direct.row(values), matches!(insertion, Insertion::NextState)), true),
+                Some(direct) => direct.insert(direct.row(values), matches!(insertion, Insertion::NextState)),
                 None => self.writer().insert(values, insertion),
             }
         })

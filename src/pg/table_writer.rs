@@ -17,8 +17,6 @@ pub(super) enum Insertion {
     /// The inserted row is the new version of a row that the caller deletes, and has similar index keys. To avoid index
     /// bloat, the insert asks PostgreSQL to remove the entries of dead rows before it splits an index page.
     NextState,
-    /// The insert returns whether the given unique index already has the row's key, and neither waits nor fails if so.
-    IfUnique(pg_sys::Relation),
 }
 
 /// Selects which of a table's indexes get new entries after a row was inserted or updated.
@@ -73,31 +71,22 @@ impl TableWriter {
         }
     }
 
-    /// Inserts a row. If `values` has fewer values than the table has columns, the last columns become NULL. Returns
-    /// the inserted row's TID, and a flag that is `false` if the row duplicates a unique key.
-    ///
-    /// With [`Insertion::IfUnique`], a key counts as a duplicate even if the existing row is uncommitted. For a
-    /// duplicate key, this function still writes the row to the heap, but fires no triggers, and the caller must delete
-    /// the row. A duplicate key raises the error 23505, except in the index that the caller passes in
-    /// `Insertion::IfUnique`.
+    /// Inserts a row. If `values` has fewer values than the table has columns, the last columns become NULL.
     ///
     /// # Safety
     /// The values must have the types of the table's columns.
-    pub unsafe fn insert(&self, values: &[Option<Datum>], insertion: Insertion) -> (Tid, bool) {
-        let unique = if let Insertion::IfUnique(index) = insertion { Some(index) } else { None };
+    pub unsafe fn insert(&self, values: &[Option<Datum>], insertion: Insertion) -> Tid {
         // SAFETY: the caller guarantees that the row's values have the types of the table's columns.
         unsafe {
             let slot = self.fill_slot(values);
             pg_sys::simple_table_tuple_insert((*self.relation).ri_RelationDesc, slot);
-            let next_state = matches!(insertion, Insertion::NextState);
-            let (recheck, conflict) = self.insert_index_entries(next_state, unique, Indexes::All);
-            let new = unique.is_none() || !conflict;
+            let recheck = self.insert_index_entries(matches!(insertion, Insertion::NextState), Indexes::All);
             let triggers = (*self.relation).ri_TrigDesc;
-            if new && !triggers.is_null() && (*triggers).trig_insert_after_row {
+            if !triggers.is_null() && (*triggers).trig_insert_after_row {
                 let transitions = std::ptr::null_mut();
                 self.fire(|| pg_sys::ExecARInsertTriggers(self.estate, self.relation, slot, recheck, transitions));
             }
-            ((*slot).tts_tid, new)
+            (*slot).tts_tid
         }
     }
 
@@ -117,8 +106,8 @@ impl TableWriter {
             // filled the row's page, or if an administrator has indexed a changed column.
             match indexes as u32 {
                 0 => {}
-                TU_SUMMARIZING => _ = self.insert_index_entries(true, None, Indexes::Summarizing),
-                _ => _ = self.insert_index_entries(true, None, Indexes::All),
+                TU_SUMMARIZING => _ = self.insert_index_entries(true, Indexes::Summarizing),
+                _ => _ = self.insert_index_entries(true, Indexes::All),
             }
         }
     }
@@ -156,24 +145,22 @@ impl TableWriter {
 
     /// Inserts index entries for the row in the writer's tuple slot. `same_keys` tells the indexes that the row
     /// replaces an older version with nearly the same index keys. Returns the constraints that PostgreSQL must check
-    /// again at commit, and whether the given unique index already has the row's key.
+    /// again at commit.
     unsafe fn insert_index_entries(
         &self,
         same_keys: bool,
-        unique: Option<pg_sys::Relation>,
         #[cfg_attr(feature = "pg15", allow(unused_variables))] indexes: Indexes,
-    ) -> (*mut pg_sys::List, bool) {
+    ) -> *mut pg_sys::List {
         // SAFETY: the writer's tuple slot contains the row that was just inserted or updated.
         unsafe {
-            let mut conflict = false;
             let recheck = pg_sys::ExecInsertIndexTuples(
                 self.relation,
                 self.slot,
                 self.estate,
                 same_keys,
-                unique.is_some(),
-                &mut conflict,
-                unique.map_or(std::ptr::null_mut(), |index| self.with_same_key(index)),
+                false,
+                std::ptr::null_mut(),
+                std::ptr::null_mut(),
                 #[cfg(not(feature = "pg15"))]
                 matches!(indexes, Indexes::Summarizing),
             );
@@ -181,27 +168,7 @@ impl TableWriter {
             if !expressions.is_null() {
                 pg_sys::MemoryContextReset((*expressions).ecxt_per_tuple_memory);
             }
-            (recheck, conflict)
-        }
-    }
-
-    /// Returns all unique indexes that have the same columns as `index`: the index itself, and its copy while `REINDEX
-    /// CONCURRENTLY` runs.
-    unsafe fn with_same_key(&self, index: pg_sys::Relation) -> *mut pg_sys::List {
-        // SAFETY: all indexes of the table are open.
-        unsafe {
-            let key = |index: pg_sys::Relation| {
-                let row = (*index).rd_index;
-                std::slice::from_raw_parts((*row).indkey.values.as_ptr(), (*row).indnatts as usize)
-            };
-            let indexes = std::slice::from_raw_parts(
-                (*self.relation).ri_IndexRelationDescs,
-                (*self.relation).ri_NumIndices as usize,
-            );
-            indexes
-                .iter()
-                .filter(|&&other| (*(*other).rd_index).indisunique && key(other) == key(index))
-                .fold(std::ptr::null_mut(), |list, &other| pg_sys::lappend_oid(list, (*other).rd_id))
+            recheck
         }
     }
 

@@ -36,7 +36,8 @@ fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &s
             }
         }
         match (deleted, inserted) {
-            (None, None) => return false,
+            // The scan misses both versions of a dead letter whose update commits meanwhile.
+            (None, None) => return table.scan(0, &keys, Visibility::LatestSnapshot).forward().is_some(),
             (Some(before), Some(after)) if before == after => return true,
             (Some(xid), _) => InProgress::Delete(xid).wait(),
             (None, Some(xid)) => InProgress::Insert(xid).wait(),
@@ -48,6 +49,9 @@ fn is_filed(tables: &Tables, partition_id: u128, transaction_id: &str, group: &s
 /// already has a dead letter for the message. The caller must have locked the consumer group's cursor, so that no other
 /// transaction stores the same dead letter.
 pub fn file(tables: &Tables, r: &Record) -> bool {
+    if is_filed(tables, r.partition_id, &r.transaction_id, &r.group, r.offset) {
+        return false;
+    }
     let kind = kind(r);
     let mut row = vec![
         Value::Uuid(r.id),
@@ -95,16 +99,9 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
             row[position] = Value::Text(text);
         }
     }
-    let mut new = tables.dead_letter_record().borrow().insert_new(&row);
-    // If the insert conflicts with a dead letter that another transaction is deleting, wait for that transaction and
-    // insert again.
-    while !new && !is_filed(tables, r.partition_id, &r.transaction_id, &r.group, r.offset) {
-        new = tables.dead_letter_record().borrow().insert_new(&row);
-    }
-    if new {
-        dlq_tally::count_filed(tables, r, kind);
-    }
-    new
+    tables.dead_letter_record().borrow().insert(&row);
+    dlq_tally::count_filed(tables, r, kind);
+    true
 }
 
 /// Makes the group's discarded dead letter of this message pending again, with the failure of `r`. Returns its id, or
