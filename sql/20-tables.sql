@@ -511,7 +511,8 @@ CREATE TABLE queen.maintenance_progress (
     checked_qid bigint NOT NULL DEFAULT 0, -- the search for lost delivery hints continues in this queue and group,
     checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
     checked_pid bigint NOT NULL DEFAULT 0,
-    lost_hints bigint NOT NULL DEFAULT 0   -- how many it has replaced
+    lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
+    deleting   bigint NOT NULL DEFAULT 0   -- the part of spent in which expired rows were deleted
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

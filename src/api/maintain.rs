@@ -16,7 +16,7 @@ use pgrx::pg_sys::Datum;
 pub fn maintain(call: &Call, _: NoArguments) -> Result<Datum> {
     let done = maintenance::run_all(&Tables::default(), settings::tenant()?)?;
     let skipped = done.is_none();
-    let (Removed { segments, messages }, Tidied { orphans, processed }) = done.unwrap_or_default();
+    let (Removed { segments, messages, .. }, Tidied { orphans, processed }) = done.unwrap_or_default();
     let result = serde_json::json!({
         "segmentsRemoved": segments, "messagesRemoved": messages, "orphansRemoved": orphans,
         "processedForgotten": processed, "skipped": skipped,
@@ -37,9 +37,12 @@ pub fn run_maintenance(call: &Call, args: RunMaintenanceArguments<'_>) -> Result
     let end = clock::now() + i64::from(max_ms) * 1000;
     let mut next = std::time::Duration::ZERO;
     procedure::with_commits(|commits| {
-        while next.is_zero() && clock::now() <= end {
+        loop {
             next = commits.background_work(maintenance::step);
             pgrx::check_for_interrupts!();
+            if !next.is_zero() || clock::now() >= end {
+                break;
+            }
         }
     });
     let result = serde_json::json!({"nextMs": next.as_millis() as u64});

@@ -10,6 +10,8 @@ pub struct Progress {
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
+    /// The part of `spent` in which it has deleted messages, and entries of `queen.process_once`.
+    pub deleting: i64,
     /// Time that maintenance spent on its previous round through all queues.
     pub last_spent: i64,
     pub ended_at: i64,
@@ -22,7 +24,7 @@ impl Progress {
     /// time run maintenance.
     pub fn read() -> Progress {
         let statement =
-            "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at FROM queen.maintenance_progress";
+            "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting FROM queen.maintenance_progress";
         let progress = spi::select("reading the progress of maintenance", statement, &[], |row| {
             Ok(Progress {
                 qid: row[1].value()?.unwrap_or_default(),
@@ -32,6 +34,7 @@ impl Progress {
                 last_spent: row[5].value()?.unwrap_or_default(),
                 ended_at: read_time(&row[6])?.unwrap_or_default(),
                 tidied_at: read_time(&row[7])?.unwrap_or_default(),
+                deleting: row[8].value()?.unwrap_or_default(),
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
@@ -39,7 +42,7 @@ impl Progress {
 
     pub fn write(&self) {
         let statement = "UPDATE queen.maintenance_progress SET qid = $1, pid = $2, due_at = $3, spent = $4, last_spent = $5, \
-                ended_at = $6, tidied_at = $7";
+                ended_at = $6, tidied_at = $7, deleting = $8";
         let args = [
             self.qid.into(),
             self.pid.into(),
@@ -48,6 +51,7 @@ impl Progress {
             self.last_spent.into(),
             spi::time(self.ended_at),
             spi::time(self.tidied_at),
+            self.deleting.into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }

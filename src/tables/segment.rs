@@ -295,13 +295,13 @@ pub fn walk_all(tables: &Tables, pid: i64, mut visit: impl FnMut(Stored) -> Resu
     Ok(())
 }
 
-/// Calls `visit` with the offsets and the creation time of each segment (row with messages) of a partition, oldest
-/// first, until `visit` returns `false`.
-pub fn heads(tables: &Tables, pid: i64, mut visit: impl FnMut(&Head) -> bool) {
+/// Calls `visit` with the segments that begin at or after the offset `from`, oldest first, until it returns `false`.
+pub fn heads(tables: &Tables, pid: i64, from: i64, mut visit: impl FnMut(Head) -> bool) {
     let table = tables.segment().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
+    let keys = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(from))];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
     while let Some(row) = scan.forward() {
-        if !visit(&head(&row)) {
+        if !visit(head(&row)) {
             break;
         }
     }
@@ -317,27 +317,22 @@ pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32
     {}
 }
 
-/// Deletes the segments (rows with messages) that end at or before the offset `upto`, and stores `upto` as the highest
-/// deleted offset.
-pub fn trim(tables: &Tables, pid: i64, upto: i64) {
-    {
-        let table = tables.segment().borrow();
-        let mut old = Vec::new();
-        let mut scan = table.scan(
-            0,
-            &[eq(1, Value::Int8(pid)), cmp(2, Compare::LessOrEqual, Value::Int8(upto))],
-            Visibility::CommittedNow,
-        );
-        while let Some(row) = scan.forward() {
-            if row.int8(1) + i64::from(row.int4(2)) - 1 <= upto {
-                old.push(row.tid);
-            }
-        }
-        drop(scan);
-        for tid in old {
-            table.delete(tid);
-        }
-    }
+/// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`].
+pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) {
+    let table = tables.segment().borrow();
+    let keys = [
+        eq(1, Value::Int8(pid)),
+        cmp(2, Compare::GreaterOrEqual, Value::Int8(from)),
+        cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
+    ];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let old: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
+    drop(scan);
+    old.into_iter().for_each(|tid| table.delete(tid));
+}
+
+/// Stores `upto` as the highest offset that retention has deleted.
+pub fn set_trimmed(tables: &Tables, pid: i64, upto: i64) {
     let table = tables.trimmed().borrow();
     let mut old = trimmed_rows(&table, pid);
     // Keep the previous row that says up to which offset the partition's messages were deleted, because a concurrent

@@ -81,6 +81,7 @@ mod redelivered;
 mod release;
 mod repeated_ids;
 mod retention;
+mod retention_pace;
 mod retry;
 mod run_now;
 mod schedules;

@@ -2375,6 +2375,7 @@ export interface LiveStatus {
             | "invalid_keys"
             | "similar_names"
             | "no_retention"
+            | "retention_behind"
         queue?: string | null
         group?: string | null
         count?: number

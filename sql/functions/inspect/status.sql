@@ -3,6 +3,8 @@
 -- The kinds of problems under attention are:
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
+--   when it was due.
 -- - invalid_keys: the encryption keys cannot be used; text has the cause.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook.
@@ -115,6 +117,14 @@ BEGIN
         SELECT 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
         SELECT 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
+         UNION ALL
+        SELECT 6, m.due_at, json_build_object(
+                   'kind', 'retention_behind', 'since', m.due_at,
+                   'text', 'Retention is more than 5 minutes behind, so expired messages take up disk space. If your scheduler '
+                           'calls queen.run_maintenance, call it more often, or with a larger max_ms.')
+          FROM queen.maintenance_progress m
+         WHERE m.spent > 0 AND m.due_at < now - interval '5 minutes'
+           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
          UNION ALL
         SELECT 10, NULL::timestamptz, json_build_object(
                    'kind', 'lost_hints', 'count', m.lost_hints,

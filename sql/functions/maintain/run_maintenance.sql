@@ -2,8 +2,8 @@
 --
 -- It does only the work that is due. Background workers and the sidecar do the same, so call it in a loop only if
 -- neither runs. All callers share one schedule: they process all queues and tenants every 30 seconds, or less often if
--- this takes longer than 1.5 seconds. It does nothing if queen.automatic_maintenance is off. Unlike queen.maintain, it
--- also removes partitions without messages.
+-- the search takes longer than 1.5 seconds. A round goes on until it has deleted all expired messages. It does nothing
+-- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes partitions without messages.
 --
 -- Arguments:
 --   max_ms  Return after this many milliseconds, or earlier if there is no more work.

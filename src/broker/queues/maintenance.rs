@@ -23,12 +23,15 @@ use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
-/// Maintenance pauses at least this many times as long as it has worked, so it uses at most 5% of a CPU core.
+/// Maintenance pauses at least this many times as long as it has searched for work, so that this uses at most 5% of a
+/// CPU core. Deleting does not count: its cost follows the traffic, and a budget for it would let the tables grow.
 const PAUSE_FACTOR: i64 = 20;
 /// Time after which a maintenance step stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
 /// Minimum time between two deletions of rows that queen's tables no longer need ([`tidy`]).
 const TIDY_INTERVAL: Duration = Duration::from_secs(300);
+/// Number of entries of `queen.process_once` that one statement deletes.
+const PROCESSED_BATCH: i64 = 10_000;
 /// Time after which a session tries again to run maintenance, if another session is running it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -54,18 +57,22 @@ pub fn step() -> Duration {
     if hold::begin_work().is_err() {
         return hold::RETRY_INTERVAL;
     }
-    let finished = apply_retention(&mut progress, began + micros(MAX_STEP));
+    let until = began + micros(MAX_STEP);
+    let tidies = began - progress.tidied_at >= micros(TIDY_INTERVAL);
+    let finished = apply_retention(&mut progress, until) && (!tidies || forget_processed(&mut progress, until));
     if finished {
         lost_hints::heal(&Tables::default(), None);
     }
-    if finished && began - progress.tidied_at >= micros(TIDY_INTERVAL) {
+    if finished && tidies {
         tidy();
         progress.tidied_at = began;
     }
     let now = clock::now();
     progress.spent += now - began;
     if finished {
-        progress.due_at = now + micros(ROUND_INTERVAL).max(PAUSE_FACTOR * progress.spent);
+        let searched = progress.spent - std::mem::take(&mut progress.deleting);
+        (progress.qid, progress.pid) = (0, 0);
+        progress.due_at = now + micros(ROUND_INTERVAL).max(PAUSE_FACTOR * searched);
         progress.ended_at = now;
         progress.last_spent = std::mem::take(&mut progress.spent);
     }
@@ -89,7 +96,8 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
     lost_hints::heal(tables, Some(tenant));
-    Ok(Some((removed, tidy())))
+    let processed = std::iter::repeat_with(delete_processed).take_while(|&rows| rows > 0).sum();
+    Ok(Some((removed, Tidied { orphans: tidy(), processed })))
 }
 
 /// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
@@ -100,7 +108,10 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
             (progress.qid, progress.pid) = (qid, 0);
         }
         // If deleting the old messages of one queue fails, continue with the other queues.
-        match attempt(|| apply_retention_to(qid, progress.pid, until)) {
+        let mut removed = Removed::default();
+        let applied = attempt(|| apply_retention_to(qid, progress.pid, until, &mut removed));
+        progress.deleting += removed.took;
+        match applied {
             Ok(Some(pid)) => {
                 progress.pid = pid;
                 return false;
@@ -110,13 +121,27 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
         }
         (progress.qid, progress.pid) = (qid + 1, 0);
     }
-    (progress.qid, progress.pid) = (0, 0);
     true
 }
 
-/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the id of
-/// the last cleaned partition if it has to stop at the time `until`, or `None` if the queue is finished.
-fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
+/// Deletes the old entries of `queen.process_once`. Returns `false` if it has to stop at the time `until`.
+fn forget_processed(progress: &mut Progress, until: i64) -> bool {
+    loop {
+        let began = clock::now();
+        if delete_processed() < PROCESSED_BATCH {
+            return true;
+        }
+        let now = clock::now();
+        progress.deleting += now - began;
+        if now >= until {
+            return false;
+        }
+    }
+}
+
+/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the `after`
+/// with which to continue if it has to stop at the time `until`, or `None` if the queue is finished.
+fn apply_retention_to(qid: i64, after: i64, until: i64, removed: &mut Removed) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };
     if after == 0 {
@@ -124,7 +149,7 @@ fn apply_retention_to(qid: i64, after: i64, until: i64) -> Result<Option<i64>> {
     }
     let empty_partition =
         if compatible_release::read().removes_empty_partitions() { EmptyPartition::Drop } else { EmptyPartition::Keep };
-    retention::apply(&tables, &queue, after, Some(until), empty_partition, &mut Removed::default())
+    retention::apply(&tables, &queue, after, Some(until), empty_partition, removed)
 }
 
 fn warn_of_failure(qid: i64, message: &str) {
@@ -140,16 +165,16 @@ pub struct Tidied {
 
 /// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
 /// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
-fn tidy() -> Tidied {
+/// Returns the number of deleted rows of groups and partitions.
+fn tidy() -> i64 {
     let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows() + group_activity::remove_orphans();
     rate_window::remove_unused(&Tables::default());
     merge_counters();
     dlq_tally::merge();
     failed_attempt::remove_outdated();
     worker_report::remove_old();
-    let processed = delete_processed();
     plan::tidy();
-    Tidied { orphans, processed }
+    orphans
 }
 
 fn merge_counters() {
@@ -159,11 +184,11 @@ fn merge_counters() {
     spi::execute("merging counters", statement, &[]);
 }
 
-/// Deletes at most 100,000 of the old rows in which `queen.process_once` has recorded processed messages.
+/// Deletes at most [`PROCESSED_BATCH`] of the old rows in which `queen.process_once` has recorded processed messages.
 fn delete_processed() -> i64 {
     let statement = "DELETE FROM queen.processed_message m USING (SELECT tenant, consumer, message_id \
-           FROM queen.processed_message WHERE at < now() - make_interval(hours => 24 * $1) LIMIT 100000) old \
+           FROM queen.processed_message WHERE at < now() - make_interval(hours => 24 * $1) LIMIT $2) old \
           WHERE m.tenant = old.tenant AND m.consumer = old.consumer AND m.message_id = old.message_id \
             AND m.at < now() - make_interval(hours => 24 * $1)";
-    spi::execute("deleting processed messages", statement, &[settings::processed_message_days().into()])
+    spi::execute("deleting processed messages", statement, &[settings::processed_message_days().into(), PROCESSED_BATCH.into()])
 }

@@ -18,13 +18,15 @@ use crate::tables::segment::Head;
 use crate::tables::{segment, subscription, transaction_id};
 use std::cell::LazyCell;
 
-/// Maximum number of segments (rows of stored messages) that one call of [`trim`] deletes from a partition.
-const MAX_SEGMENTS: usize = 10_000;
+/// Number of segments that [`trim`] deletes between two looks at the clock.
+const BATCH_SEGMENTS: usize = 1000;
 
 #[derive(Default)]
 pub struct Removed {
     pub segments: i64,
     pub messages: i64,
+    /// How long deleting them took, in microseconds.
+    pub took: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,8 +38,8 @@ pub enum EmptyPartition {
 }
 
 /// Deletes a queue's expired messages, in the partitions whose ids are greater than the argument `after`. If the
-/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the id of the last partition that
-/// was cleaned up. Returns `None` after cleaning up all partitions of the queue.
+/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the `after` with which to
+/// continue, which may be in the middle of a partition. Returns `None` after cleaning up all partitions of the queue.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -68,9 +70,10 @@ pub fn apply(
                 || (is_older(completed) && passed.is_some_and(|passed| head.end <= passed))
                 || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
         };
-        if trim(tables, &partition, is_expired, removed)? == Content::Nothing && empty_partition == EmptyPartition::Drop
-        {
-            drop_empty(tables, &readers, &partition);
+        match trim(tables, &partition, is_expired, until, removed) {
+            Trimmed::OutOfTime => return Ok(Some(partition.pid - 1)),
+            Trimmed::WasEmpty if empty_partition == EmptyPartition::Drop => drop_empty(tables, &readers, &partition),
+            Trimmed::WasEmpty | Trimmed::Done => {}
         }
         pgrx::check_for_interrupts!();
         if until.is_some_and(|until| clock::now() >= until) {
@@ -98,51 +101,67 @@ fn drop_empty(tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
     }
 }
 
-/// Whether a partition contained messages before [`trim`].
-#[derive(PartialEq, Eq)]
-enum Content {
-    Nothing,
-    Messages,
+enum Trimmed {
+    WasEmpty,
+    Done,
+    /// More segments may have expired.
+    OutOfTime,
 }
 
+/// Deletes expired segments from the start of a partition, until none is left or the time `until` has passed.
 fn trim(
     tables: &Tables,
     partition: &Partition,
     is_expired: impl Fn(&Head) -> bool,
+    until: Option<i64>,
     removed: &mut Removed,
-) -> Result<Content> {
-    let mut content = Content::Nothing;
-    let mut upto = None;
-    let mut ends: Vec<i64> = Vec::new();
-    segment::heads(tables, partition.pid, |head| {
-        content = Content::Messages;
-        if is_expired(head) && ends.len() < MAX_SEGMENTS {
-            ends.push(head.base);
-            upto = Some(head.end);
-            true
-        } else {
-            false
+) -> Trimmed {
+    // Begin behind the rows that are deleted already, which the index keeps until vacuum.
+    let first = segment::trimmed(tables, partition.pid) + 1;
+    let mut next = first;
+    let outcome = loop {
+        let began = clock::now();
+        let (mut expired, mut is_empty) = (Vec::new(), next == first);
+        segment::heads(tables, partition.pid, next, |head| {
+            is_empty = false;
+            let is_taken = expired.len() < BATCH_SEGMENTS && is_expired(&head);
+            expired.extend(is_taken.then_some(head));
+            is_taken
+        });
+        let Some(last) = expired.last() else { break if is_empty { Trimmed::WasEmpty } else { Trimmed::Done } };
+        if !partition::keep(tables, partition) {
+            break Trimmed::Done;
         }
-    });
-    let Some(upto) = upto else { return Ok(content) };
-    if !partition::keep(tables, partition) {
-        return Ok(content);
-    }
-    for base in ends {
-        let Some(stored) = segment::holding(tables, partition.pid, base) else { continue };
-        // Damaged messages cannot be read, so their entries in the lookup table `transaction_id` stay, which is
-        // harmless.
-        if let Ok(parsed) = stored.parse() {
-            late_ids::delete(tables, &stored, &parsed);
-            for i in 0..parsed.len() {
-                if let Some(hash) = parsed.hash(i).filter(|&hash| hash != 0) {
-                    transaction_id::delete(tables, partition.pid, hash, stored.base + i as i64);
-                }
-            }
+        for head in &expired {
+            forget_ids(tables, partition, head);
+            removed.segments += 1;
+            removed.messages += head.end - head.base + 1;
         }
-        removed.segments += 1;
-        removed.messages += stored.frames;
+        segment::delete(tables, partition.pid, next, last.end);
+        next = last.end + 1;
+        let now = clock::now();
+        removed.took += now - began;
+        if expired.len() < BATCH_SEGMENTS {
+            break Trimmed::Done;
+        }
+        if until.is_some_and(|until| now >= until) {
+            break Trimmed::OutOfTime;
+        }
+    };
+    if next > first {
+        segment::set_trimmed(tables, partition.pid, next - 1);
     }
-    segment::trim(tables, partition.pid, upto);
-    Ok(content)
+    outcome
+}
+
+/// Deletes the rows of `transaction_id` that lead to a segment. Those of a damaged one stay, which is harmless.
+fn forget_ids(tables: &Tables, partition: &Partition, head: &Head) {
+    let Some(stored) = segment::holding(tables, partition.pid, head.base) else { return };
+    let Ok(parsed) = stored.parse() else { return };
+    late_ids::delete(tables, &stored, &parsed);
+    for i in 0..parsed.len() {
+        if let Some(hash) = parsed.hash(i).filter(|&hash| hash != 0) {
+            transaction_id::delete(tables, partition.pid, hash, stored.base + i as i64);
+        }
+    }
 }

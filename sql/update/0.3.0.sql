@@ -1,0 +1,1 @@
+ALTER TABLE queen.maintenance_progress ADD deleting bigint NOT NULL DEFAULT 0;
