@@ -1,9 +1,9 @@
 #!/bin/bash
-# Fills a database, moves it to a newer PostgreSQL with pg_upgrade, and checks its contents there. Both servers must
-# have the extension. Needs `make python-packages`.
-#   test-pg-upgrade.sh OLD_BIN_FOLDER NEW_BIN_FOLDER
+# Fills a database, moves it to another PostgreSQL with pg_upgrade, and checks its contents there. A second database has
+# background work that is due meanwhile. Both servers must have the extension. Needs `make python-packages`.
+#   test-pg-upgrade.sh OLD_BIN_FOLDER NEW_BIN_FOLDER [OPTION_OF_PG_UPGRADE...]
 set -euo pipefail
-usage="usage: test-pg-upgrade.sh OLD_BIN_FOLDER NEW_BIN_FOLDER"
+usage="usage: test-pg-upgrade.sh OLD_BIN_FOLDER NEW_BIN_FOLDER [OPTION_OF_PG_UPGRADE...]"
 old=$(realpath "${1:?$usage}")
 new=$(realpath "${2:?$usage}")
 root=$(realpath "$(dirname "$0")/..")
@@ -45,12 +45,26 @@ data_set() {
         --dsn "host=$folder port=6432 user=postgres dbname=shop" --expect "$folder/expect.json"
 }
 
+# sql DATABASE ARGUMENT...
+sql() { "$new/psql" -XqAt -v ON_ERROR_STOP=1 -h "$folder" -p 6432 -U postgres -d "$@"; }
+
+without_workers=(-o '-c queen.background_worker=off')
 create_cluster "$old" old
 create_cluster "$new" new
-pg_ctl "$old" old start
-"$old/psql" -Xq -h "$folder" -p 6432 -U postgres -d postgres -c 'CREATE DATABASE shop'
+pg_ctl "$old" old start "${without_workers[@]}"
+sql postgres -c 'CREATE DATABASE shop' -c 'CREATE DATABASE due'
 data_set fill
+sql due -f "$root/tests/upgrade/due_work.sql" >/dev/null
 pg_ctl "$old" old stop
-"${as_server[@]}" "$new/pg_upgrade" -U postgres --no-sync -b "$old" -B "$new" -d old -D new
-pg_ctl "$new" new start
+
+"${as_server[@]}" "$new/pg_upgrade" -U postgres --no-sync -b "$old" -B "$new" -d old -D new "${@:3}"
+
+pg_ctl "$new" new start "${without_workers[@]}"
+sql due -c 'CALL expect_work(is_done => false)'
 data_set check
+sql postgres -c 'DROP DATABASE shop'
+pg_ctl "$new" new stop
+pg_ctl "$new" new start
+sql due -c 'CALL expect_work(is_done => true)' -c VACUUM
+"$new/pg_dump" -h "$folder" -p 6432 -U postgres due >/dev/null
+echo "the work that was due has waited, and is done once"

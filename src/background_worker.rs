@@ -42,9 +42,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const FOR_POP_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Registers the launcher of background workers with PostgreSQL. Does nothing unless the library is preloaded, because
-/// PostgreSQL registers workers only at startup.
+/// PostgreSQL registers workers only at startup, and nothing during `pg_upgrade`.
 pub fn register() {
-    if !worker::is_server_starting() {
+    if !worker::is_server_starting() || worker::is_being_upgraded() {
         return;
     }
     BackgroundWorkerBuilder::new("queen launcher")

@@ -15,6 +15,13 @@ pub fn is_server_starting() -> bool {
     unsafe { pg_sys::process_shared_preload_libraries_in_progress }
 }
 
+/// Returns whether `pg_upgrade` has started this server. It has then noted the transaction counters already, so rows that
+/// anybody else writes are damaged in the new cluster.
+pub fn is_being_upgraded() -> bool {
+    // SAFETY: `IsBinaryUpgrade` is a global variable of this process, which has only one thread.
+    unsafe { pg_sys::IsBinaryUpgrade }
+}
+
 /// Reads the configuration file again if PostgreSQL was told to reload it.
 pub fn reload_settings() {
     // SAFETY: the configuration may be read here, because no transaction is running.

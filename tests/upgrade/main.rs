@@ -6,6 +6,7 @@ mod examples;
 #[path = "../docs/markdown.rs"]
 mod markdown;
 mod mismatch;
+mod postgres;
 mod programs;
 mod stored;
 mod update;
