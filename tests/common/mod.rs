@@ -30,6 +30,7 @@ pub mod contract;
 mod engine;
 pub mod pgbouncer;
 pub mod relay;
+pub mod releases;
 pub mod session;
 pub mod sidecar;
 

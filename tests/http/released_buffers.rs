@@ -24,8 +24,8 @@ impl Upgraded {
     fn unpack(release: &str, name: &str) -> Upgraded {
         let folder = std::env::temp_dir().join(format!("queen-http-{}-{release}-{name}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
-        let archive = format!("{}/releases/{release}/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-        assert!(Command::new("tar").args(["-xzf", &archive, "-C"]).arg(&folder).status().unwrap().success());
+        let archive = queen_tests::releases::frozen(release, &format!("{name}.tar.gz"));
+        assert!(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(&folder).status().unwrap().success());
         let database = shared_cluster().fresh_database_blocking();
         // Without deduplication, a push that is sent twice arrives twice.
         shared_cluster()
@@ -77,7 +77,7 @@ async fn assert_delivered(http: &Sidecar, numbers: &[i64]) {
 
 #[tokio::test]
 async fn buffer_of_each_release_is_delivered_once_and_before_new_pushes() {
-    for release in ["0.0.1", "0.1.0"] {
+    for release in queen_tests::releases::older() {
         let upgraded = Upgraded::unpack(release, "push-buffer");
         let http = upgraded.start();
         assert_eq!(http.push("q", &[json!(6)]).await[0]["status"], "buffered", "{release}");

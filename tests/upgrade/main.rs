@@ -11,26 +11,14 @@ mod programs;
 mod stored;
 mod update;
 
+use queen_tests::releases::{frozen, older as releases};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Once;
 
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 const UPDATE: &str = "ALTER EXTENSION queen UPDATE";
-
-/// Returns the released versions that are older than this build.
-fn releases() -> Vec<&'static str> {
-    let versions = include_str!("../../released.sha256").lines().filter_map(|line| line.split_once("/queen--"));
-    let versions: Vec<&str> =
-        versions.map(|(_, file)| file.trim_end_matches(".sql")).filter(|v| *v != CURRENT).collect();
-    assert!(versions.len() >= 2, "{versions:?}");
-    versions
-}
-
-fn frozen(release: &str, file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(release).join(file)
-}
 
 /// Creates a database with this version of the extension.
 fn database_of(cluster: &Cluster, version: &str) -> String {

@@ -50,7 +50,7 @@ fn the_examples_of_the_documents_print_the_same() {
         pages.sort_by_key(fs::DirEntry::file_name);
         if cluster.psql(SUPERUSER, "SELECT count(*) FROM pg_available_extensions WHERE name = 'plproxy'") == "0" {
             queen_tests::report_missing_program("The examples with a router need PL/Proxy.");
-            pages.retain(|page| page.file_name() != "scale-out.txt");
+            pages.retain(|page| !fs::read_to_string(page.path()).expect("a page").contains("queen_shards"));
         }
         let run = |page: &fs::DirEntry| {
             let blocks = markdown::blocks(&fs::read_to_string(page.path()).expect("a page"));

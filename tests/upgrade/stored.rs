@@ -1,6 +1,6 @@
 //! The frozen database of each release arrives whole.
 
-use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, check, frozen, load_frozen_dump, releases, restored};
+use crate::{CURRENT, UPDATE, assert_catalog_is_fresh, check, frozen, load_frozen_dump, releases, restored, try_check};
 use queen_tests::shared_cluster;
 
 fn update_check_restore_and_check(release: &str, database: &str) {
@@ -78,11 +78,47 @@ fn a_plain_restore_of_an_old_dump_loses_no_message_and_no_position() {
     }
 }
 
+/// Such a restore runs nothing of `sql/update/`, so today's library meets the rows as the release has written them.
 #[test]
-fn a_dump_of_0_1_0_needs_only_a_plain_restore() {
-    let database = shared_cluster().empty_database();
-    assert_eq!(load_frozen_dump("0.1.0", &database), [""; 0]);
-    check("check", &database, &["--expect", frozen("0.1.0", "expect.json").to_str().expect("a path")]);
+fn a_dump_of_each_later_release_needs_only_a_plain_restore() {
+    for release in releases().into_iter().filter(|&release| release != "0.0.1") {
+        let database = shared_cluster().empty_database();
+        assert_eq!(load_frozen_dump(release, &database), [""; 0]);
+        check("check", &database, &["--expect", frozen(release, "expect.json").to_str().expect("a path")]);
+    }
+}
+
+#[test]
+fn the_newest_dump_has_something_in_every_table_column_and_option() {
+    let newest = releases().pop().expect("a release");
+    let (database, expect) = (restored(newest), frozen(newest, "expect.json"));
+    let arguments = ["--expect", expect.to_str().expect("a path")];
+    check("gaps", &database, &arguments);
+
+    shared_cluster().psql(&database, "DELETE FROM queen.first_wait; UPDATE queen.timer SET runs_left = NULL");
+    let (passed, output) = try_check("gaps", &database, &arguments);
+    assert!(!passed && output.contains("nothing in first_wait:") && output.contains("in timer.runs_left:"), "{output}");
+}
+
+/// No function shows every column, so this compares the rows themselves. An update that converts rows lists their table.
+#[test]
+fn the_update_changes_no_stored_value_of_the_newest_release() {
+    let (cluster, database) = (shared_cluster(), restored(releases().pop().expect("a release")));
+    let tables = cluster.psql(
+        &database,
+        "SELECT c.relname, (SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute
+                             WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
+           FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig) WHERE c.relkind = 'r' ORDER BY 1",
+    );
+    let query = |(table, columns)| {
+        format!("SELECT '{table}', md5(string_agg(t::text, '' ORDER BY t::text)) FROM (SELECT {columns} FROM ONLY queen.{table}) t;")
+    };
+    let hashes: String = tables.lines().filter_map(|line| line.split_once('|')).map(query).collect();
+    let before = cluster.psql(&database, &hashes);
+    cluster.psql(&database, UPDATE);
+    let after = cluster.psql(&database, &hashes);
+    let changed = before.lines().zip(after.lines()).filter(|(before, after)| before != after);
+    assert_eq!(changed.filter_map(|(line, _)| line.split('|').next()).collect::<Vec<_>>(), ["version_history"]);
 }
 
 #[test]
@@ -90,7 +126,8 @@ fn what_a_release_has_processed_stops_every_group() {
     for release in releases() {
         let (cluster, database) = (shared_cluster(), restored(release));
         cluster.psql(&database, UPDATE);
-        let again = "SELECT bool_or(queen.process_once(consumer, message_id, 'mail')) FROM queen.processed_message";
+        let again = "SELECT bool_or(queen.process_once(consumer, message_id, 'mail')) FROM queen.processed_message
+                      WHERE tenant = queen.current_tenant()";
         assert_eq!(cluster.psql(&database, again), "f", "{release}");
     }
 }
