@@ -1116,7 +1116,8 @@ CREATE TABLE queen.maintenance_progress (
     checked_qid bigint NOT NULL DEFAULT 0, -- the search for lost delivery hints continues in this queue and group,
     checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
     checked_pid bigint NOT NULL DEFAULT 0,
-    lost_hints bigint NOT NULL DEFAULT 0   -- how many it has replaced
+    lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
+    deleting   bigint NOT NULL DEFAULT 0   -- the part of spent in which expired rows were deleted
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -2864,6 +2865,8 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- The kinds of problems under attention are:
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
 -- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
+--   when it was due.
 -- - invalid_keys: the encryption keys cannot be used; text has the cause.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook.
@@ -2976,6 +2979,14 @@ BEGIN
         SELECT 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
         SELECT 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
+         UNION ALL
+        SELECT 6, m.due_at, json_build_object(
+                   'kind', 'retention_behind', 'since', m.due_at,
+                   'text', 'Retention is more than 5 minutes behind, so expired messages take up disk space. If your scheduler '
+                           'calls queen.run_maintenance, call it more often, or with a larger max_ms.')
+          FROM queen.maintenance_progress m
+         WHERE m.spent > 0 AND m.due_at < now - interval '5 minutes'
+           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
          UNION ALL
         SELECT 10, NULL::timestamptz, json_build_object(
                    'kind', 'lost_hints', 'count', m.lost_hints,
@@ -5407,8 +5418,8 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 --
 -- It does only the work that is due. Background workers and the sidecar do the same, so call it in a loop only if
 -- neither runs. All callers share one schedule: they process all queues and tenants every 30 seconds, or less often if
--- this takes longer than 1.5 seconds. It does nothing if queen.automatic_maintenance is off. Unlike queen.maintain, it
--- also removes partitions without messages.
+-- the search takes longer than 1.5 seconds. A round goes on until it has deleted all expired messages. It does nothing
+-- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes partitions without messages.
 --
 -- Arguments:
 --   max_ms  Return after this many milliseconds, or earlier if there is no more work.
@@ -5448,7 +5459,7 @@ REVOKE ALL ON PROCEDURE queen.run_maintenance(int, jsonb) FROM PUBLIC;
 -- queen.default_parallel counts as not set.
 --
 -- Arguments:
---   release  '0.0.1' for the behaviour of that release. NULL, '0.1.0' or '0.2.0' for the current behaviour.
+--   release  '0.0.1' for the behaviour of that release. NULL, or the number of a later release, for the current behaviour.
 -- Result: The same as in queen.compatibility.
 -- Errors: 22023 (unknown release); 42501 (the login is bound to another tenant than the default one).
 -- Example: SELECT queen.set_compatibility(NULL);

@@ -111,7 +111,9 @@ fn the_update_changes_no_stored_value_of_the_newest_release() {
            FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig) WHERE c.relkind = 'r' ORDER BY 1",
     );
     let query = |(table, columns)| {
-        format!("SELECT '{table}', md5(string_agg(t::text, '' ORDER BY t::text)) FROM (SELECT {columns} FROM ONLY queen.{table}) t;")
+        format!(
+            "SELECT '{table}', md5(string_agg(t::text, '' ORDER BY t::text)) FROM (SELECT {columns} FROM ONLY queen.{table}) t;"
+        )
     };
     let hashes: String = tables.lines().filter_map(|line| line.split_once('|')).map(query).collect();
     let before = cluster.psql(&database, &hashes);

@@ -190,5 +190,9 @@ fn delete_processed() -> i64 {
            FROM queen.processed_message WHERE at < now() - make_interval(hours => 24 * $1) LIMIT $2) old \
           WHERE m.tenant = old.tenant AND m.consumer = old.consumer AND m.message_id = old.message_id \
             AND m.at < now() - make_interval(hours => 24 * $1)";
-    spi::execute("deleting processed messages", statement, &[settings::processed_message_days().into(), PROCESSED_BATCH.into()])
+    spi::execute(
+        "deleting processed messages",
+        statement,
+        &[settings::processed_message_days().into(), PROCESSED_BATCH.into()],
+    )
 }
