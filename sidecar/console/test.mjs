@@ -8,6 +8,7 @@ import { pauseCommands, planCommands, pushCommands } from "./src/commands.ts"
 import { doneIn, duration, failedSpan, localTime, momentName, retention, shortId, size, trackPosition, visible, visibleName } from "./src/format.ts"
 import { timeInZone } from "./src/job-texts.ts"
 import { jobTypeOf, parseKeeping, payloadProblem, pretty, pushBody } from "./src/json.ts"
+import { payloadPath, payloadWords } from "./src/payload-filter.ts"
 import { INVISIBLE, trimmed, typedDecimal, typedId, typedInteger, typedName, typedToken } from "./src/typed.ts"
 
 test("an address leads back to its view", () => {
@@ -96,6 +97,15 @@ test("a pasted id is found in every form that the server reads", () => {
     const id = "01a28418-21c0-7e52-9142-09828ab9f254"
     for (const text of [` ${id.toUpperCase()}\r\n`, `{${id}}`, `"${id}"`, `urn:uuid:${id}`, id.replaceAll("-", "")]) assert.equal(typedId(text), id)
     for (const text of ["orders", id.slice(1), `{${id}`]) assert.equal(typedId(text), null)
+})
+
+test("a payload filter that never reads the payload is a text", () => {
+    for (const path of ["$.order == 9", "$", 'strict $."a b"', "exists($.a)", "true", "false", "order == 9"]) assert.equal(payloadPath(path), path)
+    for (const [typed, text] of [['"acme"', "acme"], ["ada@example.com"], ["null"], ["1 == 1"], ["strict 1007"], ['"$"', "$"], ["$5"], ["007"], ['""']]) {
+        assert.equal(payloadPath(typed), `exists($.** ? (@ like_regex ${JSON.stringify(text ?? typed)} flag "iq"))`)
+        assert.equal(payloadWords(typed), `payload contains “${text ?? typed}”`)
+    }
+    assert.equal(payloadPath("1007"), 'exists($.** ? (@ like_regex "1007" flag "iq" || @ == 1007))')
 })
 
 test("a time without a zone is not guessed", () => {

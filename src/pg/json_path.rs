@@ -5,6 +5,8 @@ use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{ArgumentType, Jsonb};
 use crate::pg::memory_context::TemporaryContext;
+use crate::pg::spi;
+use pgrx::datum::DatumWithOid;
 use pgrx::pg_sys::{self, Datum};
 
 /// A SQL function's argument of the type `jsonpath`.
@@ -26,7 +28,11 @@ pub struct JsonCondition {
 }
 
 impl JsonCondition {
+    /// Raises the error of `queen.payload_filter` for a path that is no condition on a payload.
     pub fn new(path: JsonPath) -> JsonCondition {
+        // SAFETY: the datum is an argument of the type `jsonpath`.
+        let argument = unsafe { DatumWithOid::new(path.0, pg_sys::JSONPATHOID) };
+        spi::select("checking a JSON path", "SELECT queen.payload_filter($1::text)", &[argument], |_| Ok(()));
         JsonCondition { path, memory: TemporaryContext::new() }
     }
 

@@ -105,6 +105,33 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             await ada.leave()
         },
 
+        async "a text or a number in the payload filter selects only the payloads that have it"(browser) {
+            const queue = await failedPayloads(['{"order":1007}', '{"lines":[{"note":"for 1007"}]}', '{"order":1008,"to":"ACME (Ltd.)"}', '{"order":1009}'])
+            const ada = await person(browser, PLANNER_TOKEN)
+            const search = async typed => {
+                await ada.click(ada.button("Change"))
+                await ada.page.getByLabel("Payload matches").fill(typed)
+                await ada.click(ada.button("Apply"))
+            }
+            await ada.page.goto(address(`messages?queue=${queue}`))
+            await search("1007")
+            await ada.see("2 messages found")
+            await ada.see("payload contains “1007”")
+            await search('"acme (ltd"')
+            await ada.see("1 message found")
+
+            await ada.page.goto(address(`dead-letters?queue=${queue}&show=messages`))
+            await ada.see("4 messages wait for a decision")
+            await search("1007")
+            await ada.see("2 messages wait for a decision")
+            await ada.click(ada.button("Export as JSON Lines"))
+            await ada.see("Saved 2 dead letters.")
+            // The count is the dry run of a plan, whose selection a discard gets, too.
+            const [tried] = await Promise.all([ada.page.waitForResponse("**/dlq/plans"), ada.page.reload()])
+            assert((await tried.json()).planned === 2, await tried.text())
+            await ada.leave()
+        },
+
         async "a filter for a queue that does not exist offers the near one"(browser) {
             const queue = await failedPayloads(["1"])
             const ada = await person(browser, PLANNER_TOKEN)

@@ -32,6 +32,15 @@ async fn commands_that_discard_or_replay_repeat_their_time_span() {
 }
 
 #[tokio::test]
+async fn a_bare_value_as_a_payload_filter_discards_nothing() {
+    let (db, login) = (DeadLetterDatabase::create(2, json!({})).await, create_login(&["queen_operator"]));
+    let refused = db.queen(&login, &[&DISCARD[..], &["--queue", "q", "--match", "1007"]].concat());
+    refused.expect(2);
+    assert!(refused.err.contains("as in $.order == 1040"), "{}", refused.err);
+    assert_eq!(db.queen(&login, &["list", "--json"]).json()["records"].as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
 async fn durations_and_numbers_are_not_guessed() {
     let (db, login) = (DeadLetterDatabase::create(1, json!({})).await, create_login(&["queen_operator"]));
     for (option, value, exit, said) in [

@@ -170,3 +170,20 @@ async fn a_replay_reaches_a_queue_whose_name_has_outer_spaces() {
     let status = http.get(&format!("/api/v1/dlq/plans/{}", plan["planId"].as_str().unwrap())).await;
     assert_eq!(status.expect(200)["toQueue"], spaced);
 }
+
+#[tokio::test]
+async fn every_route_refuses_a_bare_value_as_a_payload_filter() {
+    let http = shared_sidecar();
+    let queue = queue_with_dead_letters(http, &[json!({"order": 1})]).await;
+    let filter = json!({"queue": queue, "payload": "1007"});
+    for response in [
+        http.get(&format!("/api/v1/messages?queue={queue}&where=1007")).await,
+        http.get(&format!("/api/v1/dlq/list?queue={queue}&payload=1007")).await,
+        http.get(&format!("/api/v1/dlq/export?queue={queue}&payload=1007")).await,
+        http.post("/api/v1/dlq/discard", &json!({"filter": filter, "cause": "test", "note": "n"})).await,
+        http.post("/api/v1/dlq/plans", &json!({"filter": filter, "reason": "r", "remediation": "r"})).await,
+    ] {
+        assert!(refusal(&response).contains("never reads the payload"), "{response:?}");
+    }
+    assert_eq!(dead_letters(http, &queue).await.len(), 1);
+}

@@ -124,3 +124,32 @@ async fn the_start_of_a_group_is_a_time_that_drivers_can_read() {
                       FROM queen.consumer_groups";
     assert_eq!(db.rows(unreadable).await, "5|0");
 }
+
+#[tokio::test]
+async fn a_payload_filter_must_read_the_payload() {
+    let db = Db::new().await;
+    push_and_file_dead_letter(&db, "g").await;
+    let counts = |path: &str| {
+        let (path, filter) = (format!("$p${path} $p$"), format!("jsonb_build_object('payload', $p${path} $p$)"));
+        [
+            format!("SELECT queen.dlq_discard(NULL, 'test', 'n', {filter}, true)"),
+            format!("SELECT queen.dlq_plan('r', 'r', filter => {filter}, dry_run => true) ->> 'planned'"),
+            format!("SELECT count(line) FROM queen.dlq_export('q', payload => {path})"),
+            format!("SELECT cardinality(offsets) FROM queen.search_messages({path}, 'q')"),
+        ]
+    };
+    let constants = ["1007", "-1.5", "strict 1007", "null", "1 == 1", "2026-12", "exists(1)", "1 ? (@ > 0)", "$order"];
+    for path in constants.into_iter().chain([r#""acme""#, r#""$""#, r#""\"$""#, r#""a" like_regex "a$""#]) {
+        for call in counts(path) {
+            let (state, message) = db.error(&call).await;
+            assert!(state == "22023" && message.contains("never reads the payload"), "{call}: {message}");
+        }
+    }
+    for (path, count) in
+        [("true", "1"), ("strict (true)", "1"), ("false", "0"), ("exists($)", "1"), (r#""\\" == $.** "#, "0")]
+    {
+        for call in counts(path) {
+            assert_eq!(db.rows(&call).await, count, "{call}");
+        }
+    }
+}

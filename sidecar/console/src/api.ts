@@ -3,6 +3,7 @@ import { signal } from "@preact/signals"
 import { api, groupPath, jobPath, queuePath } from "./address.ts"
 import type { Api, SeekPreview } from "./api-types.ts"
 import { parseKeeping, pushBody, withJson } from "./json.ts"
+import { withPayloadPath } from "./payload-filter.ts"
 
 type Queries = Api["queries"]
 type Requests = Api["requests"]
@@ -137,7 +138,7 @@ const MOST_EMPTY_PAGES = 20
 /** Lists dead letters. With a JSON path in the filter, a page of the server can be empty although there is a next one. */
 export async function getDeadLetters({ group, ...filter }: Filter, after?: string): Promise<DeadLetterPage> {
     for (let pages = 1; ; pages++) {
-        const page = await get<"listDeadLetterEvidence">("api/v1/dlq/list", { ...filter, consumerGroup: group, after, limit: LIST, redacted: true, payloadChars: 0 })
+        const page = await get<"listDeadLetterEvidence">("api/v1/dlq/list", { ...withPayloadPath(filter, "payload"), consumerGroup: group, after, limit: LIST, redacted: true, payloadChars: 0 })
         if (page.records.length || !page.next || pages === MOST_EMPTY_PAGES) return page
         after = page.next
     }
@@ -200,7 +201,7 @@ const PREVIEW = { redacted: true, payloadChars: 300 }
 /** A time before all messages. */
 export const BEGINNING = "2000-01-01T00:00:00Z"
 export const getMessages = (filter: MessageFilter, after?: string) =>
-    get<"listMessages">("api/v1/messages", { from: BEGINNING, ...filter, after, ...PREVIEW, limit: LIST })
+    get<"listMessages">("api/v1/messages", { from: BEGINNING, ...withPayloadPath(filter, "where"), after, ...PREVIEW, limit: LIST })
 export const getTail = (queue: string, partition: string | undefined, after: string | undefined, signal: AbortSignal) =>
     get<"tailMessages">("api/v1/messages/tail", { queue, partition, after, wait: after && 25, ...PREVIEW }, signal)
 export async function getLife(partitionId: string, offset: string | number) {

@@ -1,6 +1,7 @@
 // The routes for planned repairs and exports. Their types come from the OpenAPI document.
 import type { Api } from "./api-types.ts"
 import { type Filter, RequestError, send } from "./api.ts"
+import { withPayloadPath } from "./payload-filter.ts"
 
 export type DeadLetterFilter = Filter & { job?: string; error?: string }
 export type PlannedRepair = Api["responses"]["getReplayPlanRepair"]
@@ -18,7 +19,7 @@ const END_LINE_BYTES = 64
 
 /** Returns the dead letters of a filter as JSON Lines, redacted like all lists of the console. Fails unless it has them all. */
 export async function exportDeadLetters({ group, ...filter }: DeadLetterFilter): Promise<{ file: Blob; records: number }> {
-    const query = new URLSearchParams({ ...filter, ...(group && { consumerGroup: group }), redacted: "true", endLine: "true" })
+    const query = new URLSearchParams({ ...withPayloadPath(filter, "payload"), ...(group && { consumerGroup: group }), redacted: "true", endLine: "true" })
     const response = await send(`api/v1/dlq/export?${query}`)
     // A browser keeps a large blob on disk.
     const whole = await response.blob().catch(() => new Blob())

@@ -79,7 +79,7 @@ pub struct Selection {
     #[command(flatten)]
     #[serde(flatten)]
     pub filter: Filter,
-    /// Select only dead letters whose payload has a match for this JSON path
+    /// Select only dead letters whose payload has a match for this JSON path, such as '$.order == 1040'
     #[arg(long = "match", value_name = "JSONPATH")]
     pub payload: Option<String>,
 }

@@ -22,7 +22,8 @@
 --   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
+-- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
+--         reads the payload, and is neither true nor false).
 -- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.

@@ -11,7 +11,8 @@
 --                no leaves out dead letters that queen.dlq_overtaken returns.
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
--- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key),
+-- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key; payload never
+--         reads the payload),
 --         22007 (from or to is no time, or is ambiguous).
 -- Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, '{"queue": "orders"}', 100);
 -- Tables: queen.dlq_tally, queen.dead_letter_record (read).

@@ -2,7 +2,7 @@
 --
 -- Arguments:
 --   path  The path as the user has written it.
--- Errors: 42601 (the text is no JSON path).
+-- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false).
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
@@ -11,7 +11,16 @@ CREATE FUNCTION queen.payload_filter(path text)
     LANGUAGE plpgsql STABLE STRICT
     SET search_path = pg_catalog, pg_temp
     AS $$
+DECLARE
+    -- The path as PostgreSQL prints it, without its texts, keys and variables. A $ that is left stands for the payload.
+    skeleton text;
 BEGIN
+    skeleton := regexp_replace(path::jsonpath::text, E'^strict |[$]?"([^"\\\\]|\\\\.)*"', '', 'g');
+    -- An order number is a valid path, and would select every payload.
+    IF strpos(skeleton, '$') = 0 AND skeleton NOT IN ('true', 'false') THEN
+        RAISE EXCEPTION 'the payload filter never reads the payload, so it would select all or nothing; compare a field, '
+                        'as in $.order == 1040, or all values, as in $.** == "acme"' USING ERRCODE = '22023';
+    END IF;
     RETURN path::jsonpath;
 EXCEPTION WHEN syntax_error THEN
     -- The sidecar passes on no hints, so the advice is in the message.

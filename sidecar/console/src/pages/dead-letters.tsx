@@ -5,6 +5,7 @@ import type { DeadLetterFilter as Filter } from "../dead-letter-api.ts"
 import { count, errorText, groupName, number, visible, visibleName } from "../format.ts"
 import { useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
+import { meantPath, payloadWords, withPayloadPath } from "../payload-filter.ts"
 import { sample } from "../sample.ts"
 import { At, Facts, Link, Runbook, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
@@ -26,7 +27,7 @@ const filterOf = (params: Params): Filter => Object.fromEntries(FILTERS.flatMap(
 
 /** Returns the filter as plans and discards take it. They select only dead letters that wait for a decision. */
 function selectionOf({ group, status: _, ...others }: Filter): Selection {
-    const filter = { ...others, ...(group && { consumerGroup: group }) } as Record<string, string>
+    const filter = { ...withPayloadPath(others, "payload"), ...(group && { consumerGroup: group }) } as Record<string, string>
     // The server refuses an empty filter, so that users do not select all dead letters by mistake.
     return { filter: Object.keys(filter).length ? filter : { from: "-infinity" } }
 }
@@ -122,7 +123,7 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
         words={[
             filter.queue ?? "any queue", filter.group ?? "any group", filter.class, filter.code, filter.fingerprint && "one failure",
             isOpen(filter) ? "waiting" : filter.status === "all" ? "decided or not" : filter.status, times(filter),
-            filter.job && `job ${filter.job}`, filter.error && `error contains “${filter.error}”`, filter.payload,
+            filter.job && `job ${filter.job}`, filter.error && `error contains “${filter.error}”`, payloadWords(filter.payload),
         ]}
         all={Object.keys(filter).length ? { show: view.value.params.show } : undefined} reset={{ row: undefined, plan: undefined }}
     >
@@ -130,7 +131,7 @@ function DeadLetterFilter({ filter }: { filter: Filter }) {
         <Choice name="class" title="Class" value={filter.class} of={[["", "any"], ...CLASSES.map((name): [string, string] => [name, name])]} />
         {text("code", "Code")}{text("fingerprint", "Fingerprint")}
         <Choice name="status" title="Status" value={filter.status} of={[["", "waiting"], ["replayed", "replayed"], ["discarded", "discarded"], ["all", "all"]]} />
-        <Times {...filter} />{text("job", "Job type")}{text("error", "Error contains")}{text("payload", "Payload matches", "$.order == 9")}
+        <Times {...filter} />{text("job", "Job type")}{text("error", "Error contains")}{text("payload", "Payload matches", "a text, or $.order == 9")}
     </FilterLine>
 }
 
@@ -149,11 +150,8 @@ function Tabs({ filter, isEmpty }: { filter: Filter; isEmpty: boolean }) {
 
 /** Offers the JSON path for a comparison that lacks the `$.` or the second `=`. */
 function MeantPath({ typed }: { typed: string }) {
-    const [, field, operator, value] = /^(?:\$?\.)?([a-z_][\w.]*)\s*(==|=|!=|<=|>=|<|>)\s*([^&|]+)$/i.exec(typed) ?? []
-    if (!value) return null
-    const literal = /^(-?\d+(\.\d+)?|true|false|null|".*")$/.test(value) ? value : JSON.stringify(value.replace(/^'(.*)'$/, "$1"))
-    const payload = `$.${field} ${operator === "=" ? "==" : operator} ${literal}`
-    return payload === typed ? null
+    const payload = meantPath(typed)
+    return !payload || payload === typed ? null
         : <p class="empty">Did you mean <Link class="mono" to={{ page: "dead-letters", params: { ...view.value.params, payload } }}>{visible(payload)}</Link>?</p>
 }
 

@@ -6,6 +6,7 @@ import { count, number, shortId, visible, visibleName } from "../format.ts"
 import { jobTypeOf } from "../json.ts"
 import { useList, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
+import { payloadWords } from "../payload-filter.ts"
 import { whenVisible } from "../sample.ts"
 import { At, Link, Problem, Show } from "../parts/basics.tsx"
 import { Choice, FilterLine, TextField, Times, times } from "../parts/filter.tsx"
@@ -55,11 +56,11 @@ function Head({ title, filter }: { title: ComponentChildren; filter: MessageFilt
 }
 
 const Filter = ({ filter }: { filter: MessageFilter }) => <FilterLine
-    words={[filter.queue ?? "any queue", filter.partition ?? "any partition", filter.status ? STATES[filter.status as Message["status"]] : "any state", times(filter), filter.where]}
+    words={[filter.queue ?? "any queue", filter.partition ?? "any partition", filter.status ? STATES[filter.status as Message["status"]] : "any state", times(filter), payloadWords(filter.where)]}
     all={Object.keys(filter).length ? {} : undefined}>
     <TextField name="queue" title="Queue" value={filter.queue} /><TextField name="partition" title="Partition" value={filter.partition} />
     <Choice name="status" title="State" value={filter.status} of={[["", "any"], ...Object.entries(STATES)]} />
-    <Times {...filter} /><TextField name="where" title="Payload matches" value={filter.where} hint="$.order == 9" />
+    <Times {...filter} /><TextField name="where" title="Payload matches" value={filter.where} hint="a text, or $.order == 9" />
 </FilterLine>
 
 function List({ filter }: { filter: MessageFilter }) {
