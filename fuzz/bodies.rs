@@ -151,7 +151,8 @@ pub fn typed(data: &[u8]) {
     for found in input::id::read_list(&typed).unwrap_or_default() {
         assert_eq!(input::id::read(&found.to_string()), Ok(found));
     }
-    _ = (number::integer_of_json(&typed), input::flag::read(&typed));
+    _ = (number::integer_of_json(&typed), input::flag::read(&typed), input::id::read_json_list(&typed));
+    _ = (time::second_reading(&typed, time::DateOrder::DayFirst), duration::second_reading(&typed));
 }
 
 /// Reads any bytes as a stored jsonb, and as JSON text. Only valid JSON gets a stored form, and the text of that form

@@ -14,6 +14,12 @@ pub const RESOLVE: Statement = r#"
                current_setting('TimeZone'))::text
       FROM (SELECT $1::text::timestamptz) AS given(t)"#;
 
+/// Asks for the `DateStyle` that the database gives our role, which our own statements override.
+pub const DATE_STYLE: Statement = "SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'DateStyle'";
+
+/// Lets the database read a duration, and print it.
+pub const INTERVAL: Statement = "SELECT $1::text::interval::text";
+
 /// The answer to [`RESOLVE`].
 #[derive(serde::Deserialize)]
 pub struct Resolved {

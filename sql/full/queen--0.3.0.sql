@@ -2029,7 +2029,8 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
 --                      by default.
---   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
+--   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
+--                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
 --                      always has the payload.
 --   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
@@ -2832,8 +2833,8 @@ REVOKE ALL ON FUNCTION queen.read(uuid, bigint, int) FROM PUBLIC;
 -- Result: partition_ids and offsets of the matching messages, newest first, for queen.messages_at. searched is the number of
 --         messages that the call has read, and back the time at which the last of them was stored (NULL if there was none).
 --         next is NULL if the search has reached the last message.
--- Errors: 22023 (unknown status, invalid after, or negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown
---         segment format).
+-- Errors: 22023 (condition never reads the payload and is neither true nor false; unknown status, invalid after, or
+--         negative max_rows or max_ms); QN011 (damaged segment); QN012 (unknown segment format).
 -- Example: SELECT m.* FROM queen.search_messages('$.id == 1', 'orders') s, queen.messages_at(s.partition_ids, s.offsets) m;
 -- Tables: The same as in queen.messages.
 -- Locks: None.
@@ -3840,7 +3841,8 @@ REVOKE ALL ON FUNCTION queen.dlq_events(text, uuid, uuid, bigint, int, boolean, 
 --   after           Begin after this page_cursor. An empty text means the beginning. If it is not NULL, the call stops after
 --                   about 1000 dead letters or 2 MiB. A last row without a line then has the page_cursor to continue from.
 -- Result: A row for each dead letter.
--- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path).
+-- Errors: Those of queen.dlq_list; QN013 (no such queue); 42601 (payload is no JSON path); 22023 (it never
+--         reads the payload, and is neither true nor false).
 -- Example: SELECT line FROM queen.dlq_export(error => 'timeout');
 -- Tables: Those of queen.dlq_list; queen.dlq_event (written).
 -- Locks: The call never waits for a lock.
@@ -7000,7 +7002,8 @@ REVOKE ALL ON FUNCTION queen.dlq_record_reveal(uuid[]) FROM PUBLIC;
 --                no leaves out dead letters that queen.dlq_overtaken returns.
 --   max_records  Return at most this many records.
 -- Result: The dead letters. n numbers them from 1, in the order in which their messages were pushed.
--- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key),
+-- Errors: 22023 (both or neither of ids and filter; filter is not an object, is empty or has an unknown key; payload never
+--         reads the payload),
 --         22007 (from or to is no time, or is ambiguous).
 -- Example: SELECT id FROM queen.dlq_select(queen.current_tenant(), NULL, '{"queue": "orders"}', 100);
 -- Tables: queen.dlq_tally, queen.dead_letter_record (read).
@@ -7404,7 +7407,7 @@ REVOKE ALL ON FUNCTION queen.offset_before(bigint, bigint, bigint, timestamptz) 
 --
 -- Arguments:
 --   path  The path as the user has written it.
--- Errors: 42601 (the text is no JSON path).
+-- Errors: 42601 (the text is no JSON path); 22023 (the path never reads the payload, and is neither true nor false).
 -- Example: SELECT queen.payload_filter('$.order == 1040');
 -- Tables: None.
 -- Locks: None.
@@ -7413,7 +7416,16 @@ CREATE FUNCTION queen.payload_filter(path text)
     LANGUAGE plpgsql STABLE STRICT
     SET search_path = pg_catalog, pg_temp
     AS $$
+DECLARE
+    -- The path as PostgreSQL prints it, without its texts, keys and variables. A $ that is left stands for the payload.
+    skeleton text;
 BEGIN
+    skeleton := regexp_replace(path::jsonpath::text, E'^strict |[$]?"([^"\\\\]|\\\\.)*"', '', 'g');
+    -- An order number is a valid path, and would select every payload.
+    IF strpos(skeleton, '$') = 0 AND skeleton NOT IN ('true', 'false') THEN
+        RAISE EXCEPTION 'the payload filter never reads the payload, so it would select all or nothing; compare a field, '
+                        'as in $.order == 1040, or all values, as in $.** == "acme"' USING ERRCODE = '22023';
+    END IF;
     RETURN path::jsonpath;
 EXCEPTION WHEN syntax_error THEN
     -- The sidecar passes on no hints, so the advice is in the message.
@@ -7450,13 +7462,14 @@ REVOKE ALL ON FUNCTION queen.plain_name(text) FROM PUBLIC;
 
 -- functions/internal/read_time.sql
 
--- Part of other functions: reads a time that a person has typed, whatever DateStyle is.
+-- Part of other functions: reads a time that a person has typed. DateStyle only decides, with a WARNING, what the text
+-- leaves open.
 --
 -- Arguments:
 --   value  The text. Without a zone, it is in the session's time zone.
 --   name   What an error calls the value.
 -- Result: The time, or NULL if value is NULL.
--- Errors: 22007 (value is no time, or its day and month are ambiguous).
+-- Errors: 22007 (value is no time, or has dots and an unclear day while DateStyle puts the month first).
 -- Example: SELECT queen.read_time('2026-12-25 14:00 UTC+2', 'from');
 -- Tables: None.
 -- Locks: None.
@@ -7466,7 +7479,8 @@ CREATE FUNCTION queen.read_time(value text, name text)
     AS 'MODULE_PATHNAME', 'queen_read_time';
 
 COMMENT ON FUNCTION queen.read_time(text, text) IS
-'Part of other functions: reads a time that a person has typed, whatever DateStyle is.
+'Part of other functions: reads a time that a person has typed. DateStyle only decides, with a WARNING, what the text
+leaves open.
 Example: SELECT queen.read_time(''2026-12-25 14:00 UTC+2'', ''from'');';
 REVOKE ALL ON FUNCTION queen.read_time(text, text) FROM PUBLIC;
 

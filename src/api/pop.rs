@@ -18,6 +18,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
 use queen_core::segment::Frame;
 use queen_core::{id, names};
+use std::cell::RefCell;
 use std::fmt::Write;
 
 arguments! {
@@ -113,6 +114,7 @@ fn pop_queue<'a>(
         }
         None => search.any(settings::tenant()?, target.queue, interface)?,
     }
+    warn_of_unused_start(&search);
     Ok(search)
 }
 
@@ -129,6 +131,7 @@ fn pop_matching_queues<'a>(
     let request = request(target.batch, options, max_bytes)?;
     let mut search = search(tables, target.consumer_group, request, options, conflation)?;
     search.matching(settings::tenant()?, target.namespace, target.task)?;
+    warn_of_unused_start(&search);
     Ok(search)
 }
 
@@ -154,10 +157,26 @@ fn search<'a>(
         tables,
         group,
         request,
-        start(options.subscription_mode, options.subscription_from)?,
+        start(options.subscription_mode, options.subscription_from),
         options.max_partitions.unwrap_or(1),
         conflation,
     )
+}
+
+fn warn_of_unused_start(search: &Search<'_>) {
+    if let Err(invalid) = &search.start {
+        warn_once(format!("{}; the pop ignores it, but a new group would fail", invalid.message));
+    }
+}
+
+/// A consumer repeats its arguments in each pop, and must not fill the log.
+fn warn_once(warning: String) {
+    thread_local! {
+        static LAST: RefCell<String> = RefCell::default();
+    }
+    if LAST.replace(warning.clone()) != warning {
+        pgrx::warning!("{warning}");
+    }
 }
 
 /// Returns where in the queue a new consumer group starts: at the oldest message, at the end, or at a given time.
@@ -166,7 +185,11 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
         if from.trim().eq_ignore_ascii_case("now") {
             return Ok(Start::New);
         }
-        return super::times::read(from, "subscription_from").map(Start::At);
+        let (time, warning) = super::times::read_quietly(from, "subscription_from")?;
+        if let Some(warning) = warning {
+            warn_once(warning);
+        }
+        return Ok(Start::At(time));
     }
     let (source, mode) = match mode {
         Some(mode) => ("subscription_mode", mode),

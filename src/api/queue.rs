@@ -11,6 +11,7 @@ use crate::pg::privilege::may_execute_only_through;
 use crate::pg::table::Tables;
 use crate::settings;
 use pgrx::pg_sys::Datum;
+use queen_core::input::option_numbers;
 use queen_core::job_queue::Settings;
 use queen_core::names;
 use queen_core::options::{Interface, Mode, QueueOptions};
@@ -61,6 +62,11 @@ fn apply(
 ) -> Result<QueueOptions> {
     names::check_queue(queue)?;
     let mode = Mode::parse(mode)?;
+    let replaced = option_numbers::replace_in_json(changes);
+    for warning in replaced.iter().flat_map(|(_, warnings)| warnings) {
+        pgrx::warning!("{warning}");
+    }
+    let changes = replaced.as_ref().map_or(changes, |(changes, _)| changes);
     let options =
         configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
     if options.encryption_enabled && settings::key_ring().map_or(true, |ring| ring.is_empty()) {

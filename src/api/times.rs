@@ -11,8 +11,24 @@ use queen_core::names;
 
 /// Reads the argument `name`. A time without a zone is in the session's.
 pub fn read(text: &str, name: &str) -> Result<i64> {
-    let time = time::read(text).map_err(|refused| error(refused.kind, format!("{name}: {refused}")))?;
-    timestamp::parse(&time.to_string()).ok_or_else(|| {
+    let (time, warning) = read_quietly(text, name)?;
+    if let Some(warning) = warning {
+        pgrx::warning!("{warning}");
+    }
+    Ok(time)
+}
+
+/// Like [`read`], but returns the warning about an unclear form.
+pub fn read_quietly(text: &str, name: &str) -> Result<(i64, Option<String>)> {
+    let time = match time::read(text) {
+        Ok(time) => time,
+        Err(refused) => {
+            let time = time::second_reading(text, timestamp::date_order()).and_then(|text| timestamp::parse(&text));
+            let time = time.ok_or_else(|| error(refused.kind, format!("{name}: {refused}")))?;
+            return Ok((time, Some(time::second_reading_warning(name, &timestamp::iso(time)))));
+        }
+    };
+    timestamp::parse(&time.to_string()).map(|time| (time, None)).ok_or_else(|| {
         let shown = names::cut(text, 64);
         let problem =
             format!("{name}: {shown:?} has an unknown zone or day; write a time such as 2026-12-25T14:00:00Z");

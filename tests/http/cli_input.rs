@@ -10,6 +10,7 @@ const DISCARD: [&str; 5] = ["discard", "--cause", "test", "--note", "n"];
 async fn commands_that_discard_or_replay_repeat_their_time_span() {
     let (db, login) = (DeadLetterDatabase::create(1, json!({})).await, create_login(&["queen_operator"]));
     shared_cluster().psql(&db.database, &format!("ALTER DATABASE {} SET TimeZone = 'Asia/Kolkata'", db.database));
+    shared_cluster().psql(&db.database, &format!("ALTER DATABASE {} SET DateStyle = 'ISO, MDY'", db.database));
     for command in [&[&["plan"], &REASON_OPTIONS[..]].concat()[..], &DISCARD] {
         let refused = db.queen(&login, &[command, &["--from", "01.02.2020"]].concat());
         refused.expect(2);
@@ -43,14 +44,20 @@ async fn a_bare_value_as_a_payload_filter_discards_nothing() {
 #[tokio::test]
 async fn durations_and_numbers_are_not_guessed() {
     let (db, login) = (DeadLetterDatabase::create(1, json!({})).await, create_login(&["queen_operator"]));
+    shared_cluster().psql(&db.database, &format!("ALTER DATABASE {} SET DateStyle = German", db.database));
     for (option, value, exit, said) in [
         ("--expires-in", "24", 0, "--expires-in has no unit and was read as 24 seconds"),
         ("--expires-in", "1,5 hours", 2, "decimal point"),
         ("--expires-in", "1h30", 2, "give each number a unit"),
         ("--rate", "0,5", 2, "decimal point"),
-        ("--rate", "1.000", 2, "as in 1000"),
+        ("--expires-in", "1 day 12", 0, "was read as 1 day 00:00:12"),
+        ("--expires-in", "soon", 2, "is not a duration"),
+        ("--rate", "1.000", 0, "--rate was read as 1; for 1000"),
+        ("--from", "05.12.2020 00:00Z", 0, "was read as 2020-12-05T00:00:00Z"),
+        ("--from", "201225 00:00Z", 0, "was read as 2020-12-25T00:00:00Z"),
+        ("--from", "soon", 2, "is not a time"),
         ("--from", "2020-12-25 14:00 IST", 0, "was read as 2020-12-25T12:00:00Z; IST may stand for several zones"),
-        ("--max-records", "100.000", 2, "as in 100000"),
+        ("--max-records", "100.000", 2, "as in 100 or 100000"),
         ("--canary", " 5.0", 0, ""),
     ] {
         let result =

@@ -6,10 +6,16 @@ use queen_tests::shared_cluster;
 use queen_tests::sidecar::{Method, Sidecar, json};
 
 #[tokio::test]
-async fn every_route_refuses_an_ambiguous_date() {
-    let http = shared_sidecar();
-    let queue = queue_with_dead_letters(http, &[json!(1)]).await;
-    for date in ["01.02.2020", "01/02/2020"] {
+async fn every_route_reads_an_ambiguous_date_only_if_it_agrees_with_date_style() {
+    for (style, date, meant) in [
+        ("ISO, MDY", "01.02.2020", None),
+        ("ISO, MDY", "01/02/2020T00:00Z", Some("2020-01-02")),
+        ("German", "01/02/2020T00:00Z", Some("2020-02-01")),
+    ] {
+        let database = shared_cluster().fresh_database().await;
+        shared_cluster().psql(&database, &format!("ALTER DATABASE {database} SET DateStyle = '{style}'"));
+        let http = &Sidecar::start(shared_cluster(), &database);
+        let queue = queue_with_dead_letters(http, &[json!(1)]).await;
         let filter = json!({"queue": queue, "from": date});
         let mut responses = Vec::new();
         for route in ["messages", "dlq/list", "dlq/failures", "analytics/history"] {
@@ -18,15 +24,27 @@ async fn every_route_refuses_an_ambiguous_date() {
         responses.push(http.get(&format!("/api/v1/pop/queue/{queue}?consumerGroup=h&subscriptionFrom={date}")).await);
         for (route, body) in [
             (format!("consumer-groups/g/queues/{queue}/seek"), json!({"timestamp": date})),
-            ("consumer-groups/none/subscription".to_owned(), json!({"subscriptionTimestamp": date})),
-            ("dlq/discard".to_owned(), json!({"filter": filter, "cause": "test", "note": "n"})),
+            ("consumer-groups/g/subscription".to_owned(), json!({"subscriptionTimestamp": date})),
+            ("dlq/discard".to_owned(), json!({"filter": filter, "cause": "test", "note": "n", "dryRun": true})),
             ("dlq/plans".to_owned(), json!({"filter": filter, "reason": "r", "remediation": "r"})),
         ] {
             responses.push(http.post(&format!("/api/v1/{route}"), &body).await);
         }
-        for error in responses.iter().map(refusal) {
-            assert!(error.ends_with("is ambiguous; write the year first: 2020-01-02 or 2020-02-01"), "{error}");
+        let Some(meant) = meant else {
+            for error in responses.iter().map(refusal) {
+                assert!(error.ends_with("is ambiguous; write the year first: 2020-01-02 or 2020-02-01"), "{error}");
+            }
+            let popped = http.get(&format!("/api/v1/pop/queue/{queue}?consumerGroup=g&subscriptionFrom={date}")).await;
+            assert_eq!((popped.status, header(&popped, "x-queen-ignored")), (204, "subscriptionFrom=01.02.2020"));
+            continue;
+        };
+        for response in &responses {
+            let is_warned = header(response, "x-queen-warning").contains(&format!("was read as {meant}T00:00:00Z"));
+            assert!(response.status < 300 && is_warned, "{response:?}");
         }
+        let start = "SELECT to_char(subscription_timestamp AT TIME ZONE 'UTC', 'YYYY-MM-DD') \
+                     FROM queen.consumer_groups WHERE consumer_group = 'h'";
+        assert_eq!(http.sql().await.query_one(start, &[]).await.unwrap().get::<_, &str>(0), meant);
     }
 }
 
@@ -80,9 +98,53 @@ async fn a_duration_without_a_unit_warns_and_a_decimal_comma_is_refused() {
     }
     assert!(refusal(&plan("expiresIn", json!("1,5 hours")).await).contains("decimal point"));
     assert!(refusal(&plan("rate", json!("2,5")).await).contains("decimal point"));
-    assert!(refusal(&plan("maxRecords", json!("100.000")).await).contains("as in 100000"));
+    assert!(refusal(&plan("maxRecords", json!("100.000")).await).contains("as in 100 or 100000"));
     let options = json!({"queue": queue, "options": {"retentionSeconds": "604.000"}});
-    assert!(refusal(&http.post("/api/v1/configure", &options).await).ends_with("thousands separator, as in 604000"));
+    assert!(refusal(&http.post("/api/v1/configure", &options).await).ends_with("separator, as in 604 or 604000"));
+}
+
+#[tokio::test]
+async fn what_programs_print_is_read_with_a_warning_if_it_is_unclear() {
+    let http = shared_sidecar();
+    let queue = queue_with_dead_letters(http, &[json!(1)]).await;
+    let id = dead_letters(http, &queue).await[0]["id"].as_str().unwrap().to_owned();
+    let plan = async |name: &str, value: serde_json::Value| {
+        let mut body = json!({"ids": [id], "reason": "r", "remediation": "r", "dryRun": true});
+        body["ids"] = if name == "filter" { json!(null) } else { body["ids"].take() };
+        body[name] = value;
+        http.post("/api/v1/dlq/plans", &body).await
+    };
+    for (name, value, planned, warning) in [
+        ("ids", json!(format!("{{{id}}}")), 1, ""),
+        ("ids", json!([id, null]), 1, "a null in ids selects nothing"),
+        ("ids", json!([null]), 0, "a null in ids selects nothing"),
+        ("rate", json!("10.000"), 1, "rate was read as 10; for 10000 write only digits"),
+        (
+            "expiresIn",
+            json!("1 day 12"),
+            1,
+            "expiresIn has an unclear form and was read as 1 day 00:00:12; give each number a unit",
+        ),
+        ("filter", json!({"queue": queue, "from": "25/Dec/2020:14:00:00 +0000"}), 1, ""),
+        (
+            "filter",
+            json!({"queue": queue, "to": "2020-12-25;14:00Z"}),
+            0,
+            "to has an unclear form and was read as 2020-12-25T14:00:00Z; write it in ISO 8601",
+        ),
+    ] {
+        let answer = plan(name, value).await;
+        assert_eq!((&answer.expect(200)["planned"], header(&answer, "x-queen-warning")), (&json!(planned), warning));
+    }
+    assert!(refusal(&plan("expiresIn", json!("soon")).await).contains("is not a duration"));
+    assert!(refusal(&plan("filter", json!({"to": "soon"})).await).contains("is not a time"));
+    let options = http.post("/api/v1/configure", &json!({"queue": queue, "options": {"leaseTime": "60.000"}})).await;
+    assert_eq!(options.expect(200)["options"]["leaseTime"], 60);
+    let lagging = http.get("/api/v1/consumer-groups/lagging?minLagSeconds=60.000").await;
+    for answer in [&options, &lagging] {
+        assert!(header(answer, "x-queen-warning").contains("was read as 60; for 60000"), "{answer:?}");
+        assert_eq!(header(answer, "x-queen-ignored"), "");
+    }
 }
 
 #[tokio::test]

@@ -69,6 +69,7 @@ mod parallel_options;
 mod pause;
 mod pop;
 mod pop_bytes;
+mod postgresql_casts;
 mod priorities;
 mod process_once;
 mod push;

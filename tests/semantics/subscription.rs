@@ -53,15 +53,23 @@ async fn an_invalid_mode_or_time_is_refused_and_subscribes_no_group() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.queues").await, "1");
 }
 
-/// Regression: pops without a group ignored an invalid mode or time.
 #[queen_tests::on_both_engines]
-async fn an_invalid_mode_or_time_is_refused_in_queue_mode_too() {
+async fn a_pop_that_creates_no_named_group_warns_once_of_an_invalid_mode_or_time() {
     let db = Db::new().await;
     db.push("q", "a").await;
-    let state = db.sqlstate("SELECT * FROM queen.pop('q', subscription_from => 'yesterdayish')").await;
-    assert_eq!(state, "22007");
-    let state = db.sqlstate("SELECT * FROM queen.pop('q', subscription_mode => 'everything')").await;
-    assert_eq!(state, "22023");
+    db.run("SELECT queen.pop('q', 'g', subscription_mode => 'new')").await;
+    for argument in ["subscription_from => '01.02.2020'", "subscription_mode => 'everything'"] {
+        for call in ["pop('q'", "pop('q', 'g'", "pop('q', 'g', partition => 'Default'", "pop_matching('', NULL, 'g'"] {
+            let pop = format!("SELECT queen.{call}, {argument});");
+            let notices = db.notices(&format!("SET DateStyle = MDY; {pop} {pop}"));
+            assert!(
+                notices.matches("the pop ignores it").count() == 1 && !notices.contains("ERROR"),
+                "{pop} {notices}"
+            );
+        }
+    }
+    db.push("q", "b").await;
+    assert_eq!(db.pop("'q', 'g', batch => 9, subscription_from => 'yesterdayish'").await.ids, "b");
 }
 
 #[queen_tests::on_both_engines]

@@ -95,6 +95,7 @@ async fn a_filter_refuses_an_ambiguous_date_and_repeats_its_time_span() {
     let db = Db::new().await;
     push_and_file_dead_letter(&db, "g").await;
     let discard = |from: &str| format!("SELECT queen.dlq_discard(NULL, 'test', 'n', '{{\"from\": \"{from}\"}}', true)");
+    db.run("SET DateStyle = MDY").await;
     let (state, message) = db.error(&discard("01.02.2020")).await;
     assert!(state == "22007" && message.ends_with("2020-01-02 or 2020-02-01"), "{message}");
     assert!(db.error(&discard("2020-01-01 Europe/Berlim")).await.1.contains("unknown zone"));
@@ -152,4 +153,20 @@ async fn a_payload_filter_must_read_the_payload() {
             assert_eq!(db.rows(&call).await, count, "{call}");
         }
     }
+}
+
+#[tokio::test]
+async fn an_unclear_time_or_number_is_read_with_a_warning() {
+    let db = Db::new().await;
+    push_and_file_dead_letter(&db, "g").await;
+    let time = "has an unclear form and was read as 2020-05-12T00:00:00.000000Z";
+    for (call, warning) in [
+        ("pop('q', 'h', subscription_from => '12.05.2020 00:00Z')", format!("subscription_from {time}")),
+        (r#"dlq_discard(NULL, 'test', 'n', '{"from": "12/05/2020 00:00Z"}', true)"#, format!("from {time}")),
+        (r#"configure('q', '{"leaseTime": "60.000"}')"#, "leaseTime was read as 60; for 60000".to_owned()),
+    ] {
+        let notices = db.notices(&format!("SET DateStyle = German; SELECT queen.{call}"));
+        assert!(notices.contains(&format!("WARNING:  {warning}")) && !notices.contains("ERROR"), "{notices}");
+    }
+    assert_eq!(db.rows("SELECT options -> 'leaseTime' FROM queen.queues").await, "60");
 }

@@ -6,9 +6,7 @@ use crate::dlq_cli::arguments::{TIME_HELP, word};
 use crate::dlq_cli::outcome::Failure;
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::name;
-use crate::times::{RESOLVE, Resolved};
 use clap::Args;
-use queen_core::input::time;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -45,17 +43,11 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Replaces the typed times by their instants in UTC. Warns about a time without a zone.
+    /// Replaces the typed times by their instants in UTC. Warns about an unclear one.
     pub async fn resolve_times(&mut self, db: &Session) -> Result<(), Failure> {
         for (name, given) in [("--from", &mut self.from), ("--to", &mut self.to)] {
             let Some(text) = given else { continue };
-            let time = time::read(text).map_err(|error| Failure::usage(format!("{name}: {error}")))?;
-            let resolved: Resolved = serde_json::from_value(db.call(RESOLVE, &[&time.to_string()]).await?)
-                .map_err(|error| Failure::failed(format!("the database returned no time: {error}")))?;
-            if let Some(warning) = resolved.warning(name, &time) {
-                Failure::usage(warning).warn();
-            }
-            *text = resolved.utc;
+            *text = super::times::instant(db, name, text).await?;
         }
         Ok(())
     }

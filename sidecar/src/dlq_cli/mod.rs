@@ -18,6 +18,7 @@ mod show;
 mod stats;
 mod table;
 mod terminal;
+mod times;
 
 use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN, SEND_REPAIR};
 use clap::{Args, Subcommand};

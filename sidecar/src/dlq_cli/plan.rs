@@ -8,10 +8,10 @@ use crate::dlq_cli::plan_steps::{other_groups, paused_groups, summary};
 use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{short, table};
+use crate::dlq_cli::times;
 use crate::json::rows;
 use crate::settings::integer;
 use clap::Args;
-use queen_core::input::duration::{self, Duration};
 use queen_core::input::{id, number};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ pub struct Plan {
     #[arg(long, value_name = "PARTITION")]
     to_partition: Option<String>,
     /// Replay this many messages per second
-    #[arg(long, default_value = "10", value_parser = number::decimal)]
+    #[arg(long, default_value = "10", value_parser = rate)]
     rate: f64,
     /// Replay this many messages first, then stop until an operator or --auto-widen continues the replay
     #[arg(long, default_value_t = 10, value_parser = integer(i32::MIN..=i32::MAX))]
@@ -58,8 +58,8 @@ pub struct Plan {
     #[arg(long)]
     auto_widen: bool,
     /// After this time, such as 90m or '2 days', the planned replay cannot be approved, started or continued
-    #[arg(long, default_value = "24 hours", value_name = "INTERVAL", value_parser = duration::read)]
-    expires_in: Duration,
+    #[arg(long, default_value = "24 hours", value_name = "INTERVAL")]
+    expires_in: String,
     /// Fail if more dead letters than this are selected
     #[arg(long, default_value_t = 100_000, value_parser = integer(i32::MIN..=i32::MAX))]
     max_records: i32,
@@ -81,6 +81,13 @@ pub struct Plan {
     status: Option<Uuid>,
 }
 
+fn rate(text: &str) -> Result<f64, queen_core::Error> {
+    if let Some(warning) = number::decimal_warning("--rate", text) {
+        Failure::usage(warning).warn();
+    }
+    number::decimal(text)
+}
+
 impl Plan {
     pub async fn run(mut self, db: &Session) -> Outcome {
         if self.list {
@@ -90,6 +97,7 @@ impl Plan {
             return self.print_status(db, plan).await;
         }
         self.selection.filter.resolve_times(db).await?;
+        self.expires_in = times::interval(db, "--expires-in", &self.expires_in).await?;
         let mut new = self.dry_run()?;
         // Count the selected dead letters in a dry run first, to avoid planning a replay of none.
         let mut plan = db.call(NewPlan::STATEMENT, &new.params()).await?;
@@ -137,10 +145,6 @@ impl Plan {
         if let Some(filter) = filter.as_mut().filter(|_| self.keep_order) {
             filter["overtaken"] = "no".into();
         }
-        if self.expires_in.lacks_unit {
-            let seconds = self.expires_in.seconds();
-            Failure::usage(format!("--expires-in has no unit and was read as {seconds} seconds")).warn();
-        }
         Ok(NewPlan {
             reason: self.reason.clone(),
             remediation: self.remediation.clone(),
@@ -151,7 +155,7 @@ impl Plan {
             rate: Some(self.rate),
             canary: Some(self.canary),
             auto_widen: self.auto_widen,
-            expires_in: Some(self.expires_in.to_string()),
+            expires_in: Some(self.expires_in.clone()),
             max_records: Some(self.max_records),
             dry_run: true,
             repair: self.repair_file.as_deref().map(read_payload).transpose()?,

@@ -11,7 +11,6 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
-use uuid::Uuid;
 
 /// Maximum length of a JSON array in a request, because a two-byte element can need a hundred bytes once it is parsed.
 pub const MAX_ELEMENTS: usize = 100_000;
@@ -136,15 +135,6 @@ pub fn any_text(raw: Option<&str>, name: &str) -> Result<Option<String>, Problem
 pub fn flag(raw: Option<&str>, name: &str) -> Result<bool, Problem> {
     let flag = any_text(raw, name)?.map_or(Ok(false), |text| input::flag::read(&text));
     flag.map_err(|_| Problem::bad_body(format!("{name} must be true or false")))
-}
-
-/// Reads the member `ids`.
-pub fn ids(raw: Option<&str>) -> Result<Option<Vec<Uuid>>, Problem> {
-    let Some(raw) = raw else { return Ok(None) };
-    let texts: Vec<Cow<'_, str>> =
-        serde_json::from_str(raw).map_err(|_| Problem::bad_body("ids must be a list of UUIDs"))?;
-    let ids: Result<_, _> = texts.iter().map(|text| input::id::read(text)).collect();
-    ids.map(Some).map_err(|error| Problem::bad_body(format!("ids: {error}")))
 }
 
 /// Returns 400 unless the body is a single JSON value.

@@ -45,6 +45,9 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     };
     let (options, ignored) = options(body)?;
     let mut change = Change { options, mode };
+    for warning in queen_core::input::option_numbers::replace(&mut change.options) {
+        context.caller.remarks.warn(&warning);
+    }
     // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
     // JSON field `invalid`.
     change.apply(&QueueOptions::configured_default(), Compatibility::Current)?;

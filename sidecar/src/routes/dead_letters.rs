@@ -91,7 +91,7 @@ pub async fn discard(context: Context, body: Bytes) -> HandlerResult {
         json_body::strict_object(&body, &["ids", "cause", "note", "filter", "dryRun"])?;
     let filter = context.filter(filter).await?;
     let discarding = Discarding {
-        ids: json_body::ids(ids)?,
+        ids: context.ids(ids)?,
         cause: json_body::any_text(cause, "cause")?,
         note: json_body::any_text(note, "note")?,
         filter: filter.json.clone(),

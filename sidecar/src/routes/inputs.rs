@@ -1,11 +1,12 @@
 //! Reads a request's numbers, flags, ids, times and durations with the readers of `queen-core`.
 
 use super::context::Context;
+use crate::database::{Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
-use crate::times::{self, RESOLVE, Resolved};
+use crate::times::{self, DATE_STYLE, INTERVAL, RESOLVE, Resolved};
 use bytes::Bytes;
-use queen_core::input::time::{self, Time};
+use queen_core::input::time::{self, DateOrder, Time};
 use queen_core::input::{duration, flag, id, number};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use uuid::Uuid;
 
 /// Maximum number of entries on one page of a list.
 const MAX_PAGE: i32 = 10_000;
-/// Clients repeat `subscriptionFrom` in each pop, so the warning about its zone may be this old.
+/// Clients repeat `subscriptionFrom` in each pop, so what the database has said about it may be this old.
 const WARNING_REUSE_TIME: Duration = Duration::from_secs(60);
 
 /// Turns a reader's error about the value `name` into a 400.
@@ -23,6 +24,11 @@ pub fn invalid(name: &str) -> impl Fn(queen_core::Error) -> Problem {
 
 fn narrow<T: TryFrom<i64>>(name: &str, number: i64) -> Result<T, Problem> {
     T::try_from(number).map_err(|_| Problem::bad_request(format!("{name}: {number} is out of range")))
+}
+
+/// Returns `None` if the database has refused the caller's text.
+fn unless_refused<T>(answer: Result<T, CallError>) -> Result<Option<T>, CallError> {
+    answer.map(Some).or_else(|error| if error.is_callers() { Ok(None) } else { Err(error) })
 }
 
 /// Reads the member `name` of a body as an integer.
@@ -104,44 +110,118 @@ impl Context {
     /// Returns the time `name` in UTC. Without a zone, it is in the database's, and the client is told so.
     pub async fn time(&self, name: &str, text: Option<&str>) -> Result<Option<String>, Problem> {
         let Some(text) = text else { return Ok(None) };
-        self.resolve(name, &time::read(text).map_err(invalid(name))?, None).await.map(Some)
+        match time::read(text) {
+            Ok(time) => self.resolve(name, &time, None).await.map(Some),
+            Err(refused) => {
+                self.second_reading(name, text, None).await?.map(Some).ok_or_else(|| invalid(name)(refused))
+            }
+        }
     }
 
-    /// Tells the client in which zone the database will read the query parameter `name`, if that is unclear.
-    pub async fn warn_of_unclear_zone(&self, name: &str) {
-        let is_unclear = |time: &Time| time.lacks_zone() || time.zone_abbreviation().is_some();
-        if let Some(time) = self.param(name).and_then(|text| time::read(text).ok()).filter(is_unclear) {
-            // The call that uses the time reports errors.
-            _ = self.resolve(name, &time, Some(WARNING_REUSE_TIME)).await;
+    /// Returns the query parameter `subscriptionFrom` for a pop, and tells the client what is unclear about it. An invalid
+    /// one is passed on, because only the pop knows whether it needs it.
+    pub async fn subscription_from(&self) -> Result<Option<String>, Problem> {
+        const NAME: &str = "subscriptionFrom";
+        let Some(text) = self.param(NAME) else { return Ok(None) };
+        match time::read(text) {
+            Ok(time) if time.lacks_zone() || time.zone_abbreviation().is_some() => {
+                _ = self.resolve(NAME, &time, Some(WARNING_REUSE_TIME)).await;
+            }
+            Ok(_) => {}
+            // The pop runs with our `DateStyle`, and would not read the text in the database's.
+            Err(_) => match self.second_reading(NAME, text, Some(WARNING_REUSE_TIME)).await? {
+                Some(utc) => return Ok(Some(utc)),
+                None => self.caller.remarks.ignore_value(NAME, text),
+            },
         }
+        Ok(Some(text.to_owned()))
+    }
+
+    /// Returns in UTC a time that [`time::read`] has refused, with a warning, or `None` if the refusal stands.
+    async fn second_reading(
+        &self,
+        name: &str,
+        text: &str,
+        max_age: Option<Duration>,
+    ) -> Result<Option<String>, Problem> {
+        let order = DateOrder::of_date_style(&self.ask(DATE_STYLE, &[], max_age).await?);
+        let Some(text) = time::second_reading(text, order) else { return Ok(None) };
+        let Some(Resolved { utc, .. }) = unless_refused(self.instant(&text, max_age).await)? else { return Ok(None) };
+        self.caller.remarks.warn(&time::second_reading_warning(name, &utc));
+        Ok(Some(utc))
     }
 
     pub async fn resolve(&self, name: &str, time: &Time, max_age: Option<Duration>) -> Result<String, Problem> {
         if let Some(utc) = times::in_utc(time) {
             return Ok(utc);
         }
-        let (tenant, text) = (self.caller.tenant, time.to_string());
-        let query = async { self.app.database.call(tenant, RESOLVE, &[&text]).await.map(Some) };
-        let answer = self.app.recent_results.get((tenant, RESOLVE, &[&text]), max_age, query).await;
-        let answer = answer.map_err(|error| match error.is_callers() {
+        let resolved = self.instant(&time.to_string(), max_age).await.map_err(|error| match error.is_callers() {
             true => Problem::bad_request(format!("{name}: {error}; write a time such as 2026-12-25T14:00:00Z")),
             false => error.into(),
         })?;
-        let resolved: Resolved = serde_json::from_str(&answer.unwrap_or_default()).map_err(|_| CallError::Lost)?;
         if let Some(warning) = resolved.warning(name, time) {
             self.caller.remarks.warn(&warning);
         }
         Ok(resolved.utc)
     }
 
+    async fn instant(&self, text: &str, max_age: Option<Duration>) -> Result<Resolved, CallError> {
+        serde_json::from_str(&self.ask(RESOLVE, &[&text], max_age).await?).map_err(|_| CallError::Lost)
+    }
+
+    /// Runs a statement, or takes an answer that is younger than `max_age`.
+    async fn ask(
+        &self,
+        statement: Statement,
+        params: &[Param<'_>],
+        max_age: Option<Duration>,
+    ) -> Result<String, CallError> {
+        let tenant = self.caller.tenant;
+        let query = async { self.app.database.call(tenant, statement, params).await.map(Some) };
+        self.app.recent_results.get((tenant, statement, params), max_age, query).await.map(Option::unwrap_or_default)
+    }
+
     /// Reads the member `name` of a body as a duration, and returns it as PostgreSQL reads an `interval`.
-    pub fn duration(&self, raw: Option<&str>, name: &str) -> Result<Option<String>, Problem> {
+    pub async fn duration(&self, raw: Option<&str>, name: &str) -> Result<Option<String>, Problem> {
         let Some(text) = json_body::any_text(raw, name)? else { return Ok(None) };
-        let duration = duration::read(&text).map_err(invalid(name))?;
+        let duration = match duration::read(&text) {
+            Ok(duration) => duration,
+            Err(refused) => {
+                let Some(text) = duration::second_reading(&text) else { return Err(invalid(name)(refused)) };
+                let interval = unless_refused(self.ask(INTERVAL, &[&text], None).await)?;
+                let interval = interval.ok_or_else(|| invalid(name)(refused))?;
+                self.caller.remarks.warn(&duration::second_reading_warning(name, &interval));
+                return Ok(Some(interval));
+            }
+        };
         if duration.lacks_unit {
             self.caller.remarks.warn(&format!("{name} has no unit and was read as {} seconds", duration.seconds()));
         }
         Ok(Some(duration.to_string()))
+    }
+
+    /// Reads the member `name` of a body as a number that may have a fraction.
+    pub fn decimal(&self, raw: Option<&str>, name: &str) -> Result<Option<f64>, Problem> {
+        if let Some(text) = raw.and_then(queen_core::payload::text) {
+            self.warn_of_unclear_point(name, &text);
+        }
+        raw.map(number::decimal_of_json).transpose().map_err(invalid(name))
+    }
+
+    /// Tells the client how the decimal `name` is read, if its point could be a thousands separator.
+    pub fn warn_of_unclear_point(&self, name: &str, text: &str) {
+        if let Some(warning) = number::decimal_warning(name, text) {
+            self.caller.remarks.warn(&warning);
+        }
+    }
+
+    /// Reads the member `ids` of a body.
+    pub fn ids(&self, raw: Option<&str>) -> Result<Option<Vec<Uuid>>, Problem> {
+        let ids = raw.map(id::read_json_list).transpose().map_err(|error| Problem::bad_body(error.message))?;
+        if ids.iter().flatten().any(Option::is_none) {
+            self.caller.remarks.warn("a null in ids selects nothing");
+        }
+        Ok(ids.map(|ids| ids.into_iter().flatten().collect()))
     }
 
     /// Reads the member `filter` of a body. The database checks everything but its times.

@@ -41,7 +41,7 @@ pub async fn respond(context: Context, Path(path): Path<Vec<String>>) -> Handler
 async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
     let target = target(context, path)?;
     let Context { app, caller, .. } = context;
-    let request = pop_request(context, target.clone())?;
+    let request = pop_request(context, target.clone(), context.subscription_from().await?)?;
     let is_waiting = context.flag("wait")?.unwrap_or(false);
     let timeout = context.number::<i64>("timeout")?.map(|ms| u64::try_from(ms).unwrap_or(0));
     let timeout = timeout.unwrap_or(app.config.pop_timeout_ms).min(app.config.pop_max_timeout_ms);
@@ -49,7 +49,6 @@ async fn pop(context: &Context, path: Vec<String>) -> HandlerResult {
     let counts = app.metrics.of(Operation::Pop);
     counts.requests.fetch_add(1, Relaxed);
     let conflation = request.conflation;
-    context.warn_of_unclear_zone("subscriptionFrom").await;
     if app.maintenance.pops_paused() {
         if is_waiting {
             tokio::time::sleep(timeout.min(MAINTENANCE_PAUSE)).await;
@@ -96,7 +95,7 @@ fn target(context: &Context, path: Vec<String>) -> Result<Target, Problem> {
     Ok(Target::Partition { queue, partition })
 }
 
-fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem> {
+fn pop_request(context: &Context, target: Target, subscription_from: Option<String>) -> Result<PopRequest, Problem> {
     let group = context.param("consumerGroup");
     group.map_or(Ok(()), names::check_group).map_err(Problem::bad_request)?;
     let conflation = context.flag("conflation")?;
@@ -131,7 +130,7 @@ fn pop_request(context: &Context, target: Target) -> Result<PopRequest, Problem>
         lease_seconds: lease_seconds.filter(|seconds| *seconds > 0),
         auto_ack,
         subscription_mode: subscription_mode(context),
-        subscription_from: context.param("subscriptionFrom").map(str::to_owned),
+        subscription_from,
         conflation,
     })
 }

@@ -2,7 +2,7 @@
 
 use super::context::{Context, HandlerResult, json, ok};
 use super::dlq::check_maintenance;
-use super::inputs::{integer, invalid};
+use super::inputs::integer;
 use crate::database::dead_letter_actions::NewPlan;
 use crate::database::dead_letters::{
     APPROVE, CANCEL, EFFECT, PLAN, PLAN_RECORDS, PLAN_REPAIR, PLANS, SEND_REPAIR, WIDEN, unproven,
@@ -16,7 +16,6 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
-use queen_core::input::number;
 use serde_json::{Value, json as value};
 use std::time::Duration;
 use uuid::Uuid;
@@ -95,14 +94,14 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
     let new = NewPlan {
         reason: json_body::any_text(reason, "reason")?,
         remediation: json_body::any_text(remediation, "remediation")?,
-        ids: json_body::ids(ids)?,
+        ids: context.ids(ids)?,
         filter: filter.json.clone(),
         to_queue: json_body::any_text(to_queue, "toQueue")?,
         to_partition: json_body::any_text(to_partition, "toPartition")?,
-        rate: rate.map(number::decimal_of_json).transpose().map_err(invalid("rate"))?,
+        rate: context.decimal(rate, "rate")?,
         canary: integer(canary, "canary")?,
         auto_widen: json_body::flag(auto_widen, "autoWiden")?,
-        expires_in: context.duration(expires_in, "expiresIn")?,
+        expires_in: context.duration(expires_in, "expiresIn").await?,
         max_records: integer(max_records, "maxRecords")?,
         dry_run: json_body::flag(dry_run, "dryRun")?,
         repair: repair.map(str::to_owned),

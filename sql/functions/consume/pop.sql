@@ -39,7 +39,8 @@
 --                      the messages are lost.
 --   subscription_mode  Where a new group starts: all or new. NULL means queen.default_subscription_mode, which is new
 --                      by default.
---   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode.
+--   subscription_from  Where a new group starts: now, or a timestamp. Overrides subscription_mode. If the one that
+--                      counts is invalid, a pop that would create a group fails, and others give a WARNING.
 --   jsonb_payload      If false, the column payload is NULL, which saves much of the cost of a large pop. payload_text
 --                      always has the payload.
 --   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read

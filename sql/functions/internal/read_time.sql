@@ -1,10 +1,11 @@
--- Part of other functions: reads a time that a person has typed, whatever DateStyle is.
+-- Part of other functions: reads a time that a person has typed. DateStyle only decides, with a WARNING, what the text
+-- leaves open.
 --
 -- Arguments:
 --   value  The text. Without a zone, it is in the session's time zone.
 --   name   What an error calls the value.
 -- Result: The time, or NULL if value is NULL.
--- Errors: 22007 (value is no time, or its day and month are ambiguous).
+-- Errors: 22007 (value is no time, or has dots and an unclear day while DateStyle puts the month first).
 -- Example: SELECT queen.read_time('2026-12-25 14:00 UTC+2', 'from');
 -- Tables: None.
 -- Locks: None.

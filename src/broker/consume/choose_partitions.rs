@@ -54,8 +54,8 @@ pub struct Search<'a> {
     pub(super) tables: &'a Tables,
     request: ClaimRequest,
     pub(super) group: &'a str,
-    /// The start position of the consumer group, if this pop creates the group.
-    start: Start,
+    /// The start position of the consumer group, if this pop creates the group. An invalid one fails only such a pop.
+    pub start: Result<Start>,
     /// Number of partitions from which the pop may still claim messages.
     partitions: usize,
     /// Whether the client asks to get only the newest message of each partition.
@@ -79,7 +79,7 @@ impl<'a> Search<'a> {
         tables: &'a Tables,
         group: &'a str,
         request: ClaimRequest,
-        start: Start,
+        start: Result<Start>,
         max_partitions: i32,
         conflation: Option<bool>,
     ) -> Result<Search<'a>> {
@@ -93,8 +93,6 @@ impl<'a> Search<'a> {
         }
         let partitions = usize::try_from(max_partitions).ok().filter(|&n| n > 0).unwrap_or(usize::MAX);
         let found = Vec::new();
-        // `__QUEUE_MODE__`, the group of consumers that do not name a group, always starts with the oldest message.
-        let start = if group == QUEUE_MODE { Start::All } else { start };
         Ok(Search {
             tables,
             request,
@@ -193,7 +191,7 @@ impl Search<'_> {
     /// the queue or the partition. Returns no messages while another transaction is creating the group.
     pub fn named(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
         let Some(queue) = queue::find(self.tables, tenant, queue_name)? else { return Ok(()) };
-        let new = self.new_group();
+        let new = self.new_group(&queue)?;
         let by_name = NewSubscription { registered: new.conflation, ..new };
         let Some(partition) = partition::find(self.tables, queue.qid, partition_name) else {
             if let Some(group) = subscription::find(self.tables, queue.qid, self.group) {
@@ -218,13 +216,21 @@ impl Search<'_> {
         self.within_limit(&queue, &group, |pop| pop.claim(&consumer, FoundBy::Name).map(|_| ()))
     }
 
-    fn new_group(&self) -> NewSubscription {
-        NewSubscription { registered: true, start: self.start, conflation: self.asks_to_conflate() }
+    fn new_group(&self, queue: &Queue) -> Result<NewSubscription> {
+        let start = match &self.start {
+            // `__QUEUE_MODE__`, the group of consumers that do not name a group, always starts with the oldest message.
+            _ if self.group == QUEUE_MODE => Start::All,
+            Ok(start) => *start,
+            // A group that exists keeps its start.
+            Err(_) if subscription::find(self.tables, queue.qid, self.group).is_some() => Start::All,
+            Err(invalid) => return Err(invalid.clone()),
+        };
+        Ok(NewSubscription { registered: true, start, conflation: self.asks_to_conflate() })
     }
 
     /// Returns the group of a pop that names no partition, or `None` while another transaction is creating it.
-    pub(super) fn registered(&self, queue: &Queue) -> Option<Subscription> {
-        subscribe::for_pop(self.tables, queue, self.group, self.new_group(), None)
+    pub(super) fn registered(&self, queue: &Queue) -> Result<Option<Subscription>> {
+        Ok(subscribe::for_pop(self.tables, queue, self.group, self.new_group(queue)?, None))
     }
 
     /// Pops from whichever partitions of a queue have messages for the consumer group. Creates the queue and the group
@@ -245,7 +251,7 @@ impl Search<'_> {
     }
 
     fn of_queue(&mut self, queue: &Queue) -> Result<()> {
-        let Some(group) = self.registered(queue) else { return Ok(()) };
+        let Some(group) = self.registered(queue)? else { return Ok(()) };
         self.check_conflation(&group)?;
         activity::note_use(self.tables, queue, group.gid);
         self.of_group(queue, &group, Priority::ALL)

@@ -144,7 +144,8 @@ impl Search<'_> {
         for queue in queues {
             let known = subscription::find(self.tables, queue.qid, self.group).filter(|group| group.registered);
             contacts += usize::from(known.is_none());
-            let group = known.or_else(|| if contacts <= MAX_FIRST_CONTACTS { self.registered(&queue) } else { None });
+            let group =
+                if known.is_none() && contacts <= MAX_FIRST_CONTACTS { self.registered(&queue)? } else { known };
             members.extend(group.map(|group| (queue, group)));
         }
         members.sort_unstable_by_key(|(_, group)| group.gid);

@@ -83,7 +83,7 @@ impl Next {
     fn pop<T>(&self, tables: &Tables, render: impl Fn(&[Batch]) -> Result<T>) -> Result<Popped<T>> {
         let request = ClaimRequest::new(self.batch, self.lease_seconds, false, None);
         let any_number_of_partitions = 0;
-        let mut search = Search::new(tables, &self.group, request, self.start, any_number_of_partitions, None)?;
+        let mut search = Search::new(tables, &self.group, request, Ok(self.start), any_number_of_partitions, None)?;
         search.any(self.tenant, &self.queue, Interface::Sql)?;
         if !search.has_group() {
             return Ok(Popped::NoGroup);

@@ -35,7 +35,7 @@ const MAX_BYTES: usize = 256;
 pub fn read(value: &str) -> Result<Duration, Error> {
     let invalid = |problem| refuse(ErrorKind::InvalidArgument, value, problem);
     let lower = Some(text::trim(value)).filter(|text| text.len() <= MAX_BYTES).unwrap_or_default().to_ascii_lowercase();
-    if lower.as_bytes().windows(3).any(|w| w[0].is_ascii_digit() && w[1] == b',' && w[2].is_ascii_digit()) {
+    if has_comma_in_number(&lower) {
         return Err(invalid("has a comma in a number; write a decimal point, as in 1.5 hours"));
     }
     let duration = match lower.strip_prefix('p') {
@@ -43,6 +43,27 @@ pub fn read(value: &str) -> Result<Duration, Error> {
         None => words(&lower),
     };
     duration.ok_or_else(|| invalid("is not a duration; give each number a unit, as in 1 hour 30 minutes"))
+}
+
+/// Returns a text that [`read`] has refused, for PostgreSQL to cast, unless PostgreSQL would misread it. If the cast
+/// succeeds, the caller passes on the [`second_reading_warning`]. Otherwise the refusal stands.
+pub fn second_reading(value: &str) -> Option<&str> {
+    let value = Some(text::trim(value)).filter(|text| text.len() <= MAX_BYTES && !text.contains('\0'))?;
+    let lower = value.to_ascii_lowercase();
+    // In `1h30`, people mean minutes, and PostgreSQL reads seconds.
+    let before_last_number = lower.trim_end_matches(|c: char| !c.is_alphabetic() && c != ':');
+    let last_word = before_last_number.rsplit(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
+    let lacks_minutes = unit(last_word) == Some(HOUR) && lower[before_last_number.len()..].contains(char::is_numeric);
+    (!lacks_minutes && !has_comma_in_number(&lower)).then_some(value)
+}
+
+/// Tells the user that the duration `name` was taken for `interval`.
+pub fn second_reading_warning(name: &str, interval: &str) -> String {
+    format!("{name} has an unclear form and was read as {interval}; give each number a unit")
+}
+
+fn has_comma_in_number(text: &str) -> bool {
+    text.as_bytes().windows(3).any(|w| w[0].is_ascii_digit() && w[1] == b',' && w[2].is_ascii_digit())
 }
 
 fn words(text: &str) -> Option<Duration> {

@@ -2,6 +2,7 @@
 
 use super::{refuse, text};
 use crate::{Error, ErrorKind};
+use std::borrow::Cow;
 use uuid::Uuid;
 
 /// Reads a UUID in any letter case, with hyphens anywhere or none, and in braces or quotes.
@@ -23,6 +24,23 @@ pub fn read(value: &str) -> Result<Uuid, Error> {
 pub fn read_list(value: &str) -> Result<Vec<Uuid>, Error> {
     let items = value.split(|c: char| c.is_whitespace() || c == ',');
     items.filter(|item| !text::trim(item).is_empty()).map(read).collect()
+}
+
+/// Reads the JSON of the member `ids` as PostgreSQL reads a `uuid[]`: a list, a list of lists, or a text such as
+/// `{id,id}`. A null is `None`.
+pub fn read_json_list(json: &str) -> Result<Vec<Option<Uuid>>, Error> {
+    type List<'a> = Vec<Option<Cow<'a, str>>>;
+    let no_list = || Error::new(ErrorKind::InvalidId, "ids must be a list of UUIDs");
+    let item = |text: Option<&str>| {
+        text.map(read).transpose().map_err(|error| Error::new(error.kind, format!("ids: {error}")))
+    };
+    if let Some(array) = crate::payload::text(json) {
+        let items = text::trim(&array).strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or_else(no_list)?;
+        let items = items.split([',', '{', '}', '"']).map(text::trim).filter(|text| !text.is_empty());
+        return items.map(|text| item(Some(text).filter(|text| !text.eq_ignore_ascii_case("null")))).collect();
+    }
+    let lists = serde_json::from_str::<List<'_>>(json).map(|list| vec![list]).or_else(|_| serde_json::from_str(json));
+    lists.map_err(|_| no_list())?.iter().flatten().map(|text| item(text.as_deref())).collect()
 }
 
 #[cfg(test)]

@@ -29,13 +29,9 @@ pub fn integer_of_json(json: &str) -> Result<i64, Error> {
     }
 }
 
-/// Reads a finite number with a decimal point.
+/// Reads a finite number, in which a point is the decimal point. The caller passes on the [`decimal_warning`].
 pub fn decimal(value: &str) -> Result<f64, Error> {
     let trimmed = text::trim(value);
-    // `2.500` is an ordinary decimal, but nobody writes a whole number as `1.000`.
-    if trimmed.ends_with(".000") {
-        integer(value)?;
-    }
     finite(trimmed).ok_or_else(|| match finite(&trimmed.replace(',', "")) {
         Some(_) => invalid(value, "has a comma; write a decimal point and no thousands separator, as in 1500.5"),
         None => invalid(value, "is not a number, such as 2.5"),
@@ -47,6 +43,18 @@ pub fn decimal_of_json(json: &str) -> Result<f64, Error> {
     finite(json).map_or_else(|| decimal(&crate::payload::text(json).unwrap_or(json.into())), Ok)
 }
 
+/// Returns what to tell the user if the number `name` looks like `60.000`. Programs print 60 like that, and some people
+/// write 60000 so. `2.500` is an ordinary decimal.
+pub fn decimal_warning(name: &str, value: &str) -> Option<String> {
+    let whole = before_three_zeros(value)?;
+    Some(format!("{name} was read as {whole}; for {whole}000 write only digits"))
+}
+
+/// Returns the 60 of `60.000`, if that can also be read as 60000.
+pub(super) fn before_three_zeros(value: &str) -> Option<i64> {
+    grouped_digits(value).and_then(|_| text::trim(value).strip_suffix(".000")?.parse().ok())
+}
+
 fn finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
@@ -55,8 +63,15 @@ fn exact(text: &str) -> Option<i64> {
     finite(text).filter(|number| number.fract() == 0.0 && number.abs() <= MAX_EXACT).map(|number| number as i64)
 }
 
-/// Returns the bare digits if the text is up to three digits and then groups of three, as in `86.400` or `1,000,000`.
+/// Returns what to write in place of an integer that seems to have a thousands separator: `86400` for `86.400`, and
+/// `60 or 60000` for `60.000`.
 pub fn without_thousands_separator(value: &str) -> Option<String> {
+    let digits = grouped_digits(value)?;
+    Some(before_three_zeros(value).map(|whole| format!("{whole} or {digits}")).unwrap_or(digits))
+}
+
+/// Returns the bare digits if the text is up to three digits and then groups of three, as in `86.400` or `1,000,000`.
+fn grouped_digits(value: &str) -> Option<String> {
     let text = text::trim(value);
     let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
     let mut groups = text.trim_start_matches(['+', '-']).split(['.', ',', ' ', '\'', '_', '\u{a0}', '\u{202f}']);
@@ -78,7 +93,7 @@ mod tests {
     #[test]
     fn a_thousands_separator_is_named() {
         for (text, digits) in
-            [("604.000", "604000"), ("86.400", "86400"), ("1,000", "1000"), ("-1 000 000", "-1000000")]
+            [("604.000", "604 or 604000"), ("86.400", "86400"), ("1,000", "1000"), ("-1 000 000", "-1000000")]
         {
             let message = integer(text).unwrap_err().message;
             assert!(message.ends_with(&format!("thousands separator; write only digits, as in {digits}")), "{message}");
@@ -97,7 +112,9 @@ mod tests {
     #[test]
     fn only_finite_numbers_with_a_point_are_decimals() {
         assert_eq!(decimal(" 2.500\r\n"), Ok(2.5));
-        assert!(decimal("1.000").unwrap_err().message.ends_with("as in 1000"));
+        assert_eq!(decimal("1.000"), Ok(1.0));
+        assert_eq!(decimal_warning("rate", "1.000").unwrap(), "rate was read as 1; for 1000 write only digits");
+        assert!(["2.500", "0.000", "3600.000", "1.000.000"].iter().all(|text| decimal_warning("rate", text).is_none()));
         assert!(decimal("1,5").unwrap_err().message.contains("has a comma"));
         for text in ["", "NaN", "inf", "1e999", "5m"] {
             assert!(decimal(text).is_err() && integer(text).is_err(), "{text}");

@@ -21,6 +21,28 @@ pub(super) enum Part {
     MonthName(u32),
 }
 
+/// The order of a date's parts in PostgreSQL's setting `DateStyle`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DateOrder {
+    /// `MDY`, PostgreSQL's default.
+    MonthFirst,
+    /// `DMY`
+    DayFirst,
+    /// `YMD`
+    YearFirst,
+}
+
+impl DateOrder {
+    /// Takes the setting as PostgreSQL shows it, such as `ISO, DMY`.
+    pub fn of_date_style(setting: &str) -> DateOrder {
+        match setting.rsplit(' ').next() {
+            Some("DMY") => DateOrder::DayFirst,
+            Some("YMD") => DateOrder::YearFirst,
+            _ => DateOrder::MonthFirst,
+        }
+    }
+}
+
 /// The last year that PostgreSQL can store.
 const MAX_YEAR: u32 = 294_276;
 
@@ -41,6 +63,22 @@ impl Date {
             [Short(a), Short(b), Short(c)] if a > 12 => only_reading(&[(full_year(c), b, a), (full_year(a), b, c)]),
             [Short(a), Short(b), Short(c)] => only_reading(&[(full_year(c), a, b), (full_year(c), b, a)]),
             _ => Err(Problem::Unreadable),
+        }
+    }
+
+    /// Reads three numbers in this order. Those who write dots never put the month first, so that gives `None`.
+    pub(super) fn in_order(parts: &[Part], order: DateOrder, has_dots: bool) -> Option<Date> {
+        let [Part::Short(a), Part::Short(b), last] = *parts else { return None };
+        let year = match last {
+            Part::Short(day) if order == DateOrder::YearFirst => return Date::new(full_year(a), b, day).ok(),
+            Part::Short(year) => full_year(year),
+            Part::Year(year) => year,
+            Part::MonthName(_) => return None,
+        };
+        match order {
+            DateOrder::DayFirst => Date::new(year, b, a).ok(),
+            // Where PostgreSQL prints the year last under `YMD`, it begins with the month.
+            DateOrder::MonthFirst | DateOrder::YearFirst => Date::new(year, a, b).ok().filter(|_| !has_dots),
         }
     }
 
@@ -79,7 +117,7 @@ fn only_reading(readings: &[(u32, u32, u32); 2]) -> Result<Date, Problem> {
 }
 
 /// Completes a year of two digits, as PostgreSQL does.
-fn full_year(year: u32) -> u32 {
+pub(super) fn full_year(year: u32) -> u32 {
     year + if year < 70 { 2000 } else { 1900 }
 }
 

@@ -1,10 +1,11 @@
 //! Reads points in time: ISO 8601, and what PostgreSQL, `date`, mail headers and programming languages print.
 //!
-//! The result does not depend on `DateStyle`. Only the database knows the rules of named zones, so a [`Time`] is
+//! The result of [`read`] does not depend on `DateStyle`. Only the database knows the rules of named zones, so a [`Time`] is
 //! displayed in a form that PostgreSQL reads alike under all settings.
 
 mod date;
 mod scan;
+mod second_reading;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,9 @@ use super::{refuse, text};
 use crate::{Error, ErrorKind};
 use date::Date;
 use std::fmt;
+
+pub use date::DateOrder;
+pub use second_reading::{second_reading, second_reading_warning};
 
 const MAX_BYTES: usize = 256;
 
@@ -77,7 +81,7 @@ pub fn read(value: &str) -> Result<Time, Error> {
         "-infinity" => Ok(Time::MinusInfinity),
         "epoch" => Ok(Time::At(Day::Date(Date::UNIX_EPOCH), Clock::default(), Zone::Offset(0))),
         _ if trimmed.len() > MAX_BYTES => Err(Problem::Unreadable),
-        _ => scan::time(trimmed),
+        _ => scan::time(trimmed, None),
     };
     time.map_err(|problem| refuse(ErrorKind::InvalidTimestamp, value, &problem.to_string()))
 }

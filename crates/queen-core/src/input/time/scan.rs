@@ -1,6 +1,6 @@
 //! Finds the date, the time of day and the zone in a text, in whatever order they come.
 
-use super::date::{Date, Part};
+use super::date::{Date, DateOrder, Part, full_year};
 use super::{Clock, Day, Problem, Time, Zone};
 
 const MONTHS: [&str; 12] = [
@@ -21,8 +21,14 @@ const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "frid
 /// PostgreSQL's limit.
 const MAX_OFFSET_HOURS: u32 = 15;
 
-pub(super) fn time(text: &str) -> Result<Time, Problem> {
-    let mut scanner = Scanner { rest: text, ..Scanner::default() };
+/// Returns the number of the month that a word in lower case names or abbreviates.
+pub(super) fn month(word: &str) -> Option<u32> {
+    (1..).zip(MONTHS).find(|(_, name)| word.len() >= 3 && name.starts_with(word)).map(|(month, _)| month)
+}
+
+/// With an `order`, this also reads dates whose text does not say which number is which.
+pub(super) fn time(text: &str, order: Option<DateOrder>) -> Result<Time, Problem> {
+    let mut scanner = Scanner { rest: text, order, ..Scanner::default() };
     while let Some(next) = scanner.rest.chars().next() {
         match next {
             '0'..='9' => scanner.number()?,
@@ -41,7 +47,10 @@ pub(super) fn time(text: &str) -> Result<Time, Problem> {
 #[derive(Default)]
 struct Scanner<'a> {
     rest: &'a str,
+    order: Option<DateOrder>,
     parts: Vec<Part>,
+    /// Whether a dot separates parts of the date.
+    has_dots: bool,
     named_day: Option<String>,
     clock: Option<Clock>,
     /// The hours that `am` or `pm` add.
@@ -72,7 +81,7 @@ impl<'a> Scanner<'a> {
 
     fn number(&mut self) -> Result<(), Problem> {
         let digits = self.digits();
-        if self.has_day() || self.rest.starts_with(':') {
+        if self.has_day() || (self.rest.starts_with(':') && digits.len() != 4) {
             return self.clock(digits);
         }
         match (digits.len(), self.parts.as_slice()) {
@@ -82,6 +91,15 @@ impl<'a> Scanner<'a> {
                 if digits.len() == 14 {
                     self.clock(&digits[8..])?;
                 }
+            }
+            (6, []) if self.order.is_some() => {
+                let (year, month, day) = (value(&digits[..2])?, value(&digits[2..4])?, value(&digits[4..])?);
+                self.parts = vec![Part::Year(full_year(year)), Part::Short(month), Part::Short(day)];
+            }
+            // The logs of web servers have `25/Dec/2026:14:00:00`.
+            (4, [_, _]) => {
+                self.date_part(Part::Year(value(digits)?));
+                self.rest = self.rest.strip_prefix(':').unwrap_or(self.rest);
             }
             (3, [Part::Year(year)]) => {
                 self.named_day = Some(format!("{year:04}.{digits}"));
@@ -97,6 +115,7 @@ impl<'a> Scanner<'a> {
     fn date_part(&mut self, part: Part) {
         self.parts.push(part);
         if !self.has_day() {
+            self.has_dots |= self.rest.starts_with('.');
             self.rest = self.rest.strip_prefix(['-', '/']).unwrap_or(self.rest);
         }
     }
@@ -147,7 +166,7 @@ impl<'a> Scanner<'a> {
         let start = self.rest;
         let word = self.take(|c| c.is_ascii_alphabetic()).to_ascii_lowercase();
         let abbreviates = |name: &&str| word.len() >= 3 && name.starts_with(&word);
-        if let Some((month, _)) = (1..).zip(MONTHS).find(|(_, name)| abbreviates(name)) {
+        if let Some(month) = month(&word) {
             self.date_part(Part::MonthName(month));
             return Ok(());
         }
@@ -174,10 +193,9 @@ impl<'a> Scanner<'a> {
             }
             // Go prints the zone's name after its offset.
             _ if matches!(self.zone, Zone::Offset(_)) && self.rest.is_empty() && word.len() > 2 => {}
-            _ if self.zone == Zone::Missing && word.len() > 1 => {
-                // `Etc/GMT+2` and `GB-Eire` are names. In `CET+1`, the sign could mean east or west.
-                let has_region = matches!(self.rest.as_bytes(), [b'/', ..] | [b'-', b'A'..=b'Z' | b'a'..=b'z', ..]);
-                self.take(|c| c.is_ascii_alphanumeric() || (has_region && "/_+-".contains(c)));
+            _ if self.zone == Zone::Missing && (word.len() > 1 || self.continues_zone()) => {
+                let continues = self.continues_zone();
+                self.take(|c| c.is_ascii_alphanumeric() || (continues && "/_+-".contains(c)));
                 self.zone = Zone::Named(start[..start.len() - self.rest.len()].to_owned());
             }
             _ => return Err(Problem::Unreadable),
@@ -185,11 +203,20 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
+    /// Returns whether the rest belongs to the zone whose first word is taken: `Etc/GMT+2`, `W-SU`, or `CET-1CEST` of
+    /// POSIX. In `CET+1`, the sign could mean east or west.
+    fn continues_zone(&self) -> bool {
+        let after_offset = self.rest.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches(char::is_numeric));
+        self.rest.starts_with('/') || after_offset.is_some_and(|rest| rest.starts_with(char::is_alphabetic))
+    }
+
     fn finish(self) -> Result<Time, Problem> {
         let day = match self.named_day {
             Some(name) if self.parts.is_empty() => Day::Named(name),
             Some(_) => return Err(Problem::Unreadable),
-            None => Day::Date(Date::of_parts(&self.parts)?),
+            None => Day::Date(Date::of_parts(&self.parts).or_else(|problem| {
+                self.order.and_then(|order| Date::in_order(&self.parts, order, self.has_dots)).ok_or(problem)
+            })?),
         };
         let mut clock = self.clock.unwrap_or_default();
         match self.half_of_day {
