@@ -30,8 +30,8 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
             await ada.click(ada.button("Send corrected message"))
             await ada.click(ada.button("Plan this repair"))
             await ada.see("Another person has to approve this.")
-            // The browser logs the refusal of the repair without approval.
-            ada.problems.splice(0, Infinity, ...ada.problems.filter(problem => !problem.includes("403")))
+            // The server has refused the repair without approval.
+            ada.expectRefusals(403)
 
             const bob = await person(browser, APPROVER_TOKEN)
             await bob.page.goto(ada.page.url())

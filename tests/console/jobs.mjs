@@ -147,8 +147,8 @@ export function jobScenarios({ address, assert, person }) {
             await ada.click(alarm(forsaken).getByRole("link", { name: "Look" }))
             await ada.click(ada.page.getByRole("link", { name: "See the workers" }))
             await ada.see("No worker has reported in the last hour.")
-            sql(`SELECT queen.drop_queue(name) FROM unnest('{${resting}, ${running}, ${forsaken}}'::text[]) name`)
             await ada.leave()
+            sql(`SELECT queen.drop_queue(name) FROM unnest('{${resting}, ${running}, ${forsaken}}'::text[]) name`)
         },
 
         async "jobs: a cancel asks first, a reader cannot act, and the search finds id, key and error"(browser) {
@@ -164,8 +164,8 @@ export function jobScenarios({ address, assert, person }) {
             await reader.page.getByLabel("Token").fill(`Bearer ${READER_TOKEN}`)
             await reader.click(reader.button("Sign in"))
             for (const name of ["Run now", "Cancel…"]) assert(await reader.button(name).isDisabled(), `a reader can use "${name}"`)
-            // The browser has logged the refused requests from before the sign-in.
-            reader.problems.length = 0
+            // The server has refused the requests before the sign-in.
+            reader.expectRefusals(401)
             await reader.leave()
 
             const ada = await person(browser, PLANNER_TOKEN)
@@ -198,8 +198,8 @@ export function jobScenarios({ address, assert, person }) {
             assert(await offered("cancel") === "cancelled", "the SQL does not cancel the job")
             await ada.click(ada.button("Cancel this job"))
             await ada.see(/has ended already|does not exist any more/)
-            // The search also asks whether an id is that of a dead letter or a replay, and the browser logs the 404.
-            ada.problems.splice(0, Infinity, ...ada.problems.filter(problem => !problem.includes("status of 404")))
+            // The search also asks whether an id is that of a dead letter or a replay, and the page asks for the cancelled job.
+            ada.expectRefusals(404)
             await ada.leave()
         },
 

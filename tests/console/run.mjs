@@ -15,6 +15,7 @@ import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { deadLetterScenarios } from "./dead-letters.mjs"
 import { jobScenarios } from "./jobs.mjs"
+import { lateAnswerScenarios } from "./late-answers.mjs"
 
 const require = createRequire(new URL("../../sidecar/console/package.json", import.meta.url))
 const { chromium } = require("playwright-core")
@@ -32,10 +33,19 @@ function assert(condition, message) {
     if (!condition) throw new Error(message)
 }
 
-async function call(path, body) {
+/** Waits until `condition` holds. */
+async function until(condition, message) {
+    const deadline = Date.now() + TIMEOUT
+    while (!await condition()) {
+        assert(Date.now() < deadline, message)
+        await new Promise(next => setTimeout(next, 50))
+    }
+}
+
+async function call(path, body, token = PLANNER_TOKEN) {
     const response = await fetch(new URL(`api/v1/${path}`, server), {
         method: body ? "POST" : "GET", body: typeof body === "object" ? JSON.stringify(body) : body,
-        headers: { Authorization: `Bearer ${PLANNER_TOKEN}`, "Content-Type": "application/json" },
+        headers: { Authorization: `Bearer ${token}`, "Content-Type": "application/json" },
     })
     assert(response.ok, `${path}: ${response.status} ${await response.clone().text()}`)
     return response.status === 204 ? null : response.json()
@@ -73,6 +83,7 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
     }, token)
     const page = await context.newPage()
     const problems = []
+    const refusals = []
     page.on("console", message => { if (message.type() === "error") problems.push(message.text()) })
     page.on("pageerror", error => problems.push(error.message))
     page.on("request", request => { if (new URL(request.url()).origin !== server.origin) problems.push(`request to ${request.url()}`) })
@@ -86,7 +97,11 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
         async keys(...keys) {
             for (const key of keys) await page.keyboard.press(key)
         },
+        /** Accepts that the browser logs responses with these statuses, which it may do at any time until the person leaves. */
+        expectRefusals: (...statuses) => refusals.push(...statuses),
         async tabTo(name) {
+            // The focus skips a disabled button.
+            await page.getByRole("button", { name, exact: true, disabled: false }).waitFor()
             const focused = () => page.evaluate(() => document.activeElement.textContent)
             for (let presses = 0; await focused() !== name; presses++) {
                 assert(presses < 30, `the focus does not reach "${name}"`)
@@ -97,8 +112,9 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
             await page.getByLabel("Token").fill(PLANNER_TOKEN)
             await one.click(one.button("Sign in"))
         },
-        /** Refuses the token until the page asks for a new one, and signs in again. `problems` then has an error for each refused request. */
+        /** Refuses the token until the page asks for a new one, and signs in again. */
         async signInAgain() {
+            one.expectRefusals(401)
             await page.route("**/api/**", route => route.fulfill({ status: 401, json: { error: "token expired" } }))
             await one.see("Your token has expired.")
             await page.unrouteAll({ behavior: "wait" })
@@ -112,6 +128,8 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
             for (const colorScheme of ["light", "dark"]) for (const size of [WIDE, PHONE]) {
                 await page.emulateMedia({ colorScheme })
                 await page.setViewportSize(size)
+                // The page learns of the theme and the size in the next frame, and its charts follow in the one after that.
+                await page.evaluate(async () => { for (let frames = 0; frames < 3; frames++) await new Promise(requestAnimationFrame) })
                 // The policy of the page forbids scripts in it, but not those of the browser's own tools.
                 const session = await context.newCDPSession(page)
                 const { result } = await session.send("Runtime.evaluate", {
@@ -130,7 +148,8 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
         },
         async leave() {
             await context.close()
-            assert(problems.length === 0, problems.join("; "))
+            const unexpected = problems.filter(problem => !refusals.some(status => problem.includes(`status of ${status}`)))
+            assert(unexpected.length === 0, unexpected.join("; "))
         },
     }
     return one
@@ -226,7 +245,7 @@ const scenarios = {
             await ada.page.reload()
             await ada.click(ada.button("Replay the other 30"))
             await ada.see("40 messages: 40 moved")
-            await ada.page.getByText("Done").waitFor()
+            await ada.see("The messages are in their queues again.")
         } finally {
             fixed = false
             await consumer
@@ -249,7 +268,7 @@ const scenarios = {
         await ada.keys("Enter")
         await ada.see("Processed by inventory.")
         const seconds = (Date.now() - start) / 1000
-        assert(await ada.page.getByRole("heading", { level: 1 }).textContent() === id, "another message was found")
+        await ada.page.getByRole("heading", { level: 1, name: id, exact: true }).waitFor()
         await ada.check("message")
         await ada.leave()
         return `${seconds.toFixed(1)} s`
@@ -299,8 +318,7 @@ const scenarios = {
         // The page gets the states of only 100 messages, so it must not keep more.
         await call("push", { items: Array.from({ length: 100 }, (_, n) => ({ queue, partition: "of first", transactionId: `many-${n}`, payload: {} })) })
         await ada.page.getByRole("link", { name: "many-99" }).waitFor()
-        const rows = await ada.page.locator("tbody tr").count()
-        assert(rows === 100, `the list has ${rows} messages`)
+        await until(async () => await ada.page.locator("tbody tr").count() === 100, "the list does not have 100 messages")
         await ada.leave()
     },
 
@@ -334,11 +352,11 @@ const scenarios = {
             await ada.page.mouse.up()
         }
         await drag(5)
-        assert(ada.page.url() === address(`queue?name=${queue}`), "a click selects a range")
+        assert(await ada.page.evaluate(() => location.href) === address(`queue?name=${queue}`), "a click selects a range")
         await drag(50)
         await ada.page.waitForURL(/since=.*until=/)
         await ada.page.goBack()
-        assert(ada.page.url() === address(`queue?name=${queue}`), `one step back leads to ${ada.page.url()}`)
+        await ada.page.waitForURL(address(`queue?name=${queue}`))
         await ada.leave()
     },
 
@@ -354,7 +372,7 @@ const scenarios = {
         await ada.keys("Enter")
         await ada.click(ada.page.getByRole("link", { name: "Push a copy…" }))
         await ada.page.getByLabel("Payload").fill('{"id": 12345678901234567890')
-        assert(await ada.button("Push message").isDisabled(), "the page accepts a payload that is not JSON")
+        await until(() => ada.button("Push message").isDisabled(), "the page accepts a payload that is not JSON")
         await ada.page.getByLabel("Payload").fill('{"id": 12345678901234567890}')
         await ada.check("push")
         await ada.click(ada.button("Push message"))
@@ -366,14 +384,16 @@ const scenarios = {
         const queue = await pushedMessages([])
         const ada = await person(browser, PLANNER_TOKEN)
         let pushes = 0
+        let hasClicked = false
         await ada.page.route("**/api/v1/push", async route => {
             pushes++
             // Both clicks must come before the response.
-            await new Promise(next => setTimeout(next, 500))
+            await until(() => hasClicked, "the double click does not end")
             await route.continue()
         })
         await ada.page.goto(address(`messages?queue=${queue}&push=new`))
         await ada.button("Push message").dblclick()
+        hasClicked = true
         await ada.see("Stored. No consumer group reads this queue yet.")
         assert(pushes === 1, `${pushes} messages were pushed`)
         await ada.leave()
@@ -387,8 +407,7 @@ const scenarios = {
         await ada.click(ada.button("Push message"))
         await ada.see("The message was stored, but cannot be found now.")
         assert((await call(`messages?queue=${queue}`)).messages.length === 1, "the message was not stored")
-        // The browser reports the failed request as an error.
-        ada.problems.length = 0
+        ada.expectRefusals(500)
         await ada.leave()
     },
 
@@ -456,17 +475,19 @@ const scenarios = {
         await waiting("2")
 
         await admin.click(admin.button("Options"))
-        await admin.page.getByLabel("retryLimit").fill("7")
+        await admin.page.getByLabel(/^retryLimit/).fill("7")
         await admin.see("retryLimit 3 → 7")
         await admin.check("options")
         await admin.click(admin.button("Save 1 change"))
         await admin.click(admin.button("Options"))
-        assert(await admin.page.getByLabel("retryLimit").inputValue() === "7", "the option was not saved")
+        assert(await admin.page.getByLabel(/^retryLimit/).inputValue() === "7", "the option was not saved")
 
         await admin.click(admin.button("Delete…"))
         await admin.see("of which 3 are not processed.")
         assert(await admin.button(`Delete ${queue}`).isDisabled(), "the queue can be deleted without its name")
-        await admin.page.getByLabel("Name of the queue").fill(queue)
+        await admin.page.getByRole("dialog").getByLabel("Name of the queue").fill(queue)
+        // The page may refresh itself while the queue is being deleted.
+        admin.expectRefusals(404)
         await admin.click(admin.button(`Delete ${queue}`))
         await admin.page.waitForURL(address("queues"))
         await admin.leave()
@@ -499,12 +520,15 @@ const scenarios = {
         await admin.page.goto(address("server"))
         await admin.click(admin.button("Turn on pop maintenance…"))
         await admin.click(admin.button("Turn on pop maintenance").last())
+        // The dialog has the same sentences as the page, so only the heading shows that the change is made.
+        await admin.page.getByRole("heading", { name: "Pop maintenance is on" }).waitFor()
         await admin.see("Consumers of this server get no messages.")
         await admin.page.goto(address(""))
         await admin.page.getByText("Consumers get no messages.", { exact: true }).waitFor()
         await admin.page.goto(address("server"))
         await admin.click(admin.button("Turn off pop maintenance…"))
         await admin.click(admin.button("Turn off pop maintenance").last())
+        await admin.page.getByRole("heading", { name: "Pop maintenance is off" }).waitFor()
         await admin.see("Consumers get messages.")
         await admin.leave()
     },
@@ -524,13 +548,11 @@ const scenarios = {
 
         const bob = await person(browser, APPROVER_TOKEN)
         await bob.page.goto(ada.page.url())
-        await bob.button("Approve replay of 3 messages").waitFor()
         await bob.tabTo("Approve replay of 3 messages")
         await bob.keys("Enter")
         await bob.button("Replay 3 messages").waitFor()
         await bob.leave()
 
-        await ada.button("Replay 3 messages").waitFor()
         await ada.tabTo("Replay 3 messages")
         await ada.keys("Enter")
         await ada.see("3 messages: 3 moved")
@@ -547,12 +569,13 @@ const scenarios = {
         await bob.page.goto(address(`replay?id=${planId}`))
         await bob.click(bob.button("Approve replay of 12 messages"))
         await bob.click(bob.button("Replay the first 2"))
-        for (let failed = 0; failed < 2;) failed += await consume(queue, { status: "failed", error: "order has no sku" })
+        let failed = 0
+        await until(async () => (failed += await consume(queue, { status: "failed", error: "order has no sku" })) === 2, "the first two are not replayed")
         await bob.see("2 messages failed again.")
         assert(await bob.button("Replay the other 10").isDisabled(), "the replay could continue without a decision")
         await bob.check("failed-again")
         await bob.page.getByLabel("Continue although messages failed again").check()
-        assert(await bob.button("Replay the other 10").isEnabled(), "the decision has no effect")
+        await until(() => bob.button("Replay the other 10").isEnabled(), "the decision has no effect")
         await bob.click(bob.button("Cancel…"))
         await bob.click(bob.button("Cancel this replay"))
         await bob.button("Plan again for 10 messages").waitFor()
@@ -585,7 +608,7 @@ const scenarios = {
         for (const [button, page, length] of [["Next page", 2, 1], ["Previous page", 1, 50], ["Next page", 2, 1]]) {
             await ada.click(ada.button(button))
             await ada.see(new RegExp(`^Page ${page}$`))
-            assert(await rows.count() === length, `page ${page} has ${await rows.count()} rows`)
+            await until(async () => await rows.count() === length, `page ${page} does not have ${length} rows`)
         }
         await ada.click(rows)
         await ada.click(ada.button("Plan replay of 1"))
@@ -603,6 +626,8 @@ const scenarios = {
         const ada = await person(browser, PLANNER_TOKEN)
         const requests = []
         let samples = 0
+        // The page may repeat the dry run after a pause, so count when the first one ends.
+        let dryRuns
         // Each sample has more dead letters, and the dry run takes as long as two samples.
         await ada.page.route("**/status/now", async route => {
             const json = await call("status/now")
@@ -614,11 +639,13 @@ const scenarios = {
             requests.push(request)
             if (!request.dryRun) return route.continue()
             for (let n = 0; n < 2; n++) await ada.page.waitForResponse("**/status/now")
-            await route.fulfill({ json: { ...await call("dlq/plans", request), planned: 300_000 } })
+            const json = { ...await call("dlq/plans", request), planned: 300_000 }
+            dryRuns ??= requests.length
+            await route.fulfill({ json })
         })
         await ada.page.goto(address(`dead-letters?queue=${queue}&plan=1`))
         await ada.see("only the first 1 were checked")
-        assert(requests.length === 1, `${requests.length} dry runs`)
+        assert(dryRuns === 1, `${dryRuns} dry runs`)
         await ada.page.getByLabel("Why did they fail?").fill("outage")
         await ada.page.getByLabel("What has fixed it?").fill("restart")
         await ada.click(ada.button("Plan replay of 300,000 messages"))
@@ -664,7 +691,6 @@ const scenarios = {
         await ada.page.getByLabel("Why did they fail?").fill("orders without sku")
         await ada.signInAgain()
         assert(await ada.page.getByLabel("Why did they fail?").inputValue() === "orders without sku", "the form is empty")
-        ada.problems.length = 0
         await ada.leave()
     },
 
@@ -680,18 +706,22 @@ const scenarios = {
         await call("push", { items: [{ queue, transactionId: "second", payload: {} }] })
         await link("second").waitFor()
         assert(await link("first").count() === 1, "the list repeats a message")
-        ada.problems.length = 0
         await ada.leave()
     },
 
     async "read-only access changes nothing"(browser) {
         const queue = await failedMessages(2)
         const reader = await person(browser, READER_TOKEN)
-        for (const path of ["", `dead-letters?queue=${queue}`, `dead-letters?queue=${queue}&show=messages`, "replays", `queue?name=${queue}`, `queue?name=${queue}&options=1`, `messages?push=new`, "server"]) {
+        // Each page with a text that appears together with its buttons.
+        for (const [path, text] of [
+            [""], [`dead-letters?queue=${queue}`, "Plan replay of 2"], [`dead-letters?queue=${queue}&show=messages`, "All 2 that match"], ["replays"],
+            [`queue?name=${queue}`, "Move…"], [`queue?name=${queue}&options=1`, "Nothing changed"], ["messages?push=new", "Push message"], ["server", "Turn on pop maintenance…"],
+        ]) {
             await reader.page.goto(address(path))
             await reader.page.getByRole("heading", { level: 1 }).waitFor()
-            for (const name of [/^Plan/, /^Pause/, /^Resume/, /^Discard/, /^Move/, /^Delete/, /^Push/, /^Save/, /^Turn/]) for (const button of await reader.button(name).all())
-                assert(await button.isDisabled(), `${path}: "${await button.textContent()}" is enabled`)
+            if (text) await reader.see(text)
+            const enabled = await reader.page.getByRole("button", { name: /^(Plan|Pause|Resume|Discard|Move|Delete|Push|Save|Turn)/, disabled: false }).allTextContents()
+            assert(enabled.length === 0, `${path}: "${enabled}" is enabled`)
         }
         await reader.leave()
     },
@@ -744,8 +774,8 @@ const scenarios = {
 
         await ada.page.goto(address(`queues?prefix=${queue}`))
         await ada.see(`${queue}‹space›`)
-        // The browser has logged that the server refuses the option.
-        ada.problems.length = 0
+        // The server has refused the option.
+        ada.expectRefusals(400)
         await ada.page.goto(address("messages?push=new"))
         await ada.page.getByRole("combobox", { name: "Queue" }).fill(` ${queue}\u200b `)
         await ada.click(ada.button("Push message"))
@@ -763,8 +793,8 @@ const scenarios = {
             await ada.page.getByRole("searchbox").fill(pasted)
             await ada.page.getByRole("search").getByText(kind, { exact: true }).waitFor()
         }
-        // The search also asks whether the id is that of a replay, and the browser logs the 404.
-        ada.problems.splice(0, Infinity, ...ada.problems.filter(problem => !problem.includes("status of 404")))
+        // The search also asks whether the id is that of a replay.
+        ada.expectRefusals(404)
         await ada.leave()
     },
 
@@ -820,6 +850,8 @@ const scenarios = {
         await ada.page.goto(address(`dead-letters?queue=${queue}`))
         await ada.button("Plan replay of 1").waitFor()
         const { planId, sample: [{ dlqId }] } = await call("dlq/plans", { filter: { queue }, reason: "r", remediation: "r" })
+        // Leave the failure, whose details may still be loading.
+        await ada.page.goto(address("replays"))
         const purged = await fetch(new URL(`api/v1/dlq?queue=${queue}`, server), { method: "DELETE", headers: { Authorization: `Bearer ${APPROVER_TOKEN}`, "X-Queen-Console": "1" } })
         assert(purged.ok, await purged.text())
         await ada.page.goto(address(`replay?id=${planId}`))
@@ -828,6 +860,8 @@ const scenarios = {
     },
 
     ...jobScenarios({ address, assert, person }),
+
+    ...lateAnswerScenarios({ address, assert, call, failedMessages, person, until }),
 
     async "the overview and the lists are accessible"(browser) {
         const ada = await person(browser, PLANNER_TOKEN)
@@ -853,6 +887,11 @@ for (const [name, run] of Object.entries(scenarios)) {
     } catch (error) {
         console.log(`FAILED  ${name}: ${error.message}`)
         process.exitCode = 1
+        // Its pages would go on loading, and slow down the other scenarios.
+        for (const context of browser.contexts()) {
+            for (const page of context.pages()) await page.unrouteAll({ behavior: "ignoreErrors" })
+            await context.close()
+        }
     }
 }
 await browser.close()

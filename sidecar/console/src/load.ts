@@ -9,6 +9,12 @@ const RETRY_SECONDS = 5
 const PAUSE_FACTOR = 10
 const LONGEST_TRIGGER_DELAY = 30_000
 
+/**
+ * Loads the data again, and resolves when the page has the answer or its error. A form awaits this before it closes, otherwise
+ * the page would show the old data as if the change had failed, and offer it for the next change.
+ */
+export type Reload = () => Promise<unknown>
+
 export interface Loaded<T> {
     /** The newest data. It stays if a later request fails. */
     data?: T
@@ -17,7 +23,7 @@ export interface Loaded<T> {
     fresh: boolean
     /** Loading takes long enough to show placeholder lines. */
     slow: boolean
-    reload: () => void
+    reload: Reload
     /** Shows newer data, for example the response to a change. */
     set: (data: T) => void
 }
@@ -35,19 +41,24 @@ type Trigger = number | string
 export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds = 0, trigger?: Trigger): Loaded<T> {
     const [state, setState] = useState<{ key: string | null; data?: T; error?: Loaded<T>["error"]; slow: boolean }>({ key: null, slow: false })
     const [round, setRound] = useState(0)
+    // The state and its effect follow a reload only after the next frame, and an older response can arrive before that.
+    const newestRound = useRef(0)
+    const awaitingReload = useRef<(() => void)[]>([])
+    const endReloads = () => awaitingReload.current.splice(0).forEach(resolve => resolve())
     const latest = useRef(load)
     latest.current = load
     const pauseEnded = useRef<Promise<unknown>>(Promise.resolve())
     const signedOut = signInNeeded.value
     useEffect(() => {
-        if (key === null || signedOut) return
-        let current = true
+        if (key === null || signedOut) return endReloads()
+        let ended = false
+        const isCurrent = () => !ended && round === newestRound.current
         let timer = 0
         const slow = setTimeout(() => setState(old => (old.key === key ? old : { key: null, slow: true })), BEFORE_PLACEHOLDER)
         // A refresh accepts any result from the pause before it, because such a result is newer than the data on the page.
         const run = async (lastPause = 0) => {
             await whenVisible()
-            if (!current) return
+            if (!isCurrent()) return
             let pause = seconds
             const began = performance.now()
             try {
@@ -56,37 +67,42 @@ export function useLoaded<T>(key: string | null, load: () => Promise<T>, seconds
                 pauseEnded.current = request.then(wait, wait)
                 const data = await request
                 if (seconds) pause = Math.max(seconds, (PAUSE_FACTOR * (performance.now() - began)) / 1000)
-                if (current) setState({ key, data, slow: false })
+                if (isCurrent()) setState({ key, data, slow: false })
             } catch (error) {
                 const status = error instanceof RequestError ? error.status : 0
                 const text = error instanceof Error ? error.message : String(error)
                 // Try again if the server or its database did not answer.
                 if (status === 0 || status >= 500) pause = Math.max(pause, RETRY_SECONDS)
-                if (current) setState(old => ({
+                if (isCurrent()) setState(old => ({
                     key, data: old.key === key ? old.data : undefined, slow: false,
                     error: { status, text, since: (old.key === key && old.error?.since) || new Date().toISOString() },
                 }))
             }
             clearTimeout(slow)
-            if (current && pause) timer = setTimeout(() => run(pause), pause * 1000)
+            if (!isCurrent()) return
+            endReloads()
+            if (pause) timer = setTimeout(() => run(pause), pause * 1000)
         }
         run()
         return () => {
-            current = false
+            ended = true
             clearTimeout(slow)
             clearTimeout(timer)
         }
     }, [key, round, seconds, signedOut])
-    const reload = () => setRound(old => old + 1)
+    const reload = () => new Promise<void>(resolve => {
+        awaitingReload.current.push(resolve)
+        setRound(++newestRound.current)
+    })
     const lastTrigger = useRef(trigger)
     useEffect(() => {
         // The first value is no change, because the data is as new as the value.
         const changed = lastTrigger.current !== undefined && lastTrigger.current !== trigger
         lastTrigger.current = trigger
         if (!changed) return
-        if (typeof trigger === "string") return reload()
+        if (typeof trigger === "string") return void reload()
         let newest = true
-        pauseEnded.current.then(() => newest && reload())
+        pauseEnded.current.then(() => { if (newest) reload() })
         return () => { newest = false }
     }, [trigger])
     return {

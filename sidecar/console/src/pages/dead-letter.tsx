@@ -3,7 +3,7 @@ import { change, open, view } from "../address.ts"
 import { type Ancestor, type AuditEvent, type DeadLetter, getDeadLetter, planRepair, repair } from "../api.ts"
 import { eventName, groupName, number, visible, visibleName, words } from "../format.ts"
 import { payloadProblem, pretty } from "../json.ts"
-import { useLoaded } from "../load.ts"
+import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { DiscardButton } from "../parts/discard.tsx"
@@ -111,24 +111,27 @@ function Ancestry({ of, current }: { of: Ancestor[]; current: string }) {
 }
 
 /** Sends a corrected payload. If the queue needs an approval, another person approves exactly this text first. */
-function Repair({ record, done }: { record: DeadLetter; done: () => void }) {
+function Repair({ record, done }: { record: DeadLetter; done: Reload }) {
     const before = pretty(record.payloadText)
     const [text, setText] = useState(before)
     const [fields, setFields] = useState({ reason: "", remediation: "" })
     const [refused, setRefused] = useState<{ status: number; text: string } | null>(null)
+    const [busy, setBusy] = useState(false)
     const wrong = payloadProblem(text)
     const attempt = (action: () => Promise<unknown>) => async (event: Event) => {
         event.preventDefault()
+        setBusy(true)
         try {
             await action()
         } catch (failure) {
             setRefused({ status: (failure as { status: number }).status, text: (failure as Error).message })
+            setBusy(false)
         }
     }
     const send = attempt(async () => {
         await repair(record.id, text, fields.reason)
+        await done()
         change({ repair: undefined })
-        done()
     })
     const plan = attempt(async () => open({
         page: "replay", params: { id: (await planRepair(record.id, text, fields.reason, fields.remediation || fields.reason)).planId! },
@@ -153,8 +156,8 @@ function Repair({ record, done }: { record: DeadLetter; done: () => void }) {
             Plan this repair, and let another person approve it. They see what it changes.
         </p>}
         <p class="actions">
-            <button class="primary" disabled={!!wrong || text === before}>Send corrected message</button>
-            {refused?.status === 403 && <button type="button" disabled={!!wrong} onClick={plan}>Plan this repair</button>}
+            <button class="primary" disabled={busy || !!wrong || text === before}>Send corrected message</button>
+            {refused?.status === 403 && <button type="button" disabled={busy || !!wrong} onClick={plan}>Plan this repair</button>}
             <button type="button" data-key="Escape" onClick={() => change({ repair: undefined })}>Back</button>
         </p>
     </form>

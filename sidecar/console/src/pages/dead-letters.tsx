@@ -3,7 +3,7 @@ import { type Params, change, view } from "../address.ts"
 import { DEFAULT_MAX_RECORDS, type FailureGroup, type Selection, getDeadLetter, getDeadLetters, getFailures, setNote, tryPlan } from "../api.ts"
 import type { DeadLetterFilter as Filter } from "../dead-letter-api.ts"
 import { count, errorText, groupName, number, visible, visibleName } from "../format.ts"
-import { useList, useLoaded, useStableOrder } from "../load.ts"
+import { type Reload, useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { meantPath, payloadWords, withPayloadPath } from "../payload-filter.ts"
 import { sample } from "../sample.ts"
@@ -91,7 +91,7 @@ function Failures({ filter }: { filter: Filter }) {
             </>}
         </section>
         {loaded.data && (planning ? <Planning filter={filter} chosen={chosen} messages={loaded.data.messages} />
-            : chosen && <FailureDetails key={keyOf(chosen)} failure={chosen} filter={filter} reload={() => { loaded.reload(); elsewhere.reload() }} />)}
+            : chosen && <FailureDetails key={keyOf(chosen)} failure={chosen} filter={filter} reload={() => Promise.all([loaded.reload(), elsewhere.reload()])} />)}
     </div>
 }
 
@@ -155,7 +155,7 @@ function MeantPath({ typed }: { typed: string }) {
         : <p class="empty">Did you mean <Link class="mono" to={{ page: "dead-letters", params: { ...view.value.params, payload } }}>{visible(payload)}</Link>?</p>
 }
 
-function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; filter: Filter; reload: () => void }) {
+function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; filter: Filter; reload: Reload }) {
     const own = { ...filter, queue: failure.queue, group: failure.group, fingerprint: failure.fingerprint }
     const selection = selectionOf(own)
     const newest = useLoaded(failure.newestId, () => getDeadLetter(failure.newestId, LONGEST))
@@ -194,7 +194,7 @@ function FailureDetails({ failure, filter, reload }: { failure: FailureGroup; fi
 }
 
 /** What a person has written about a failure, for all others. */
-function Note({ failure, reload }: { failure: FailureGroup; reload: () => void }) {
+function Note({ failure, reload }: { failure: FailureGroup; reload: Reload }) {
     const [editing, setEditing] = useState(false)
     const { note } = failure
     return <>
@@ -203,7 +203,7 @@ function Note({ failure, reload }: { failure: FailureGroup; reload: () => void }
         {editing && <Confirm title="Note for everyone who looks at this failure" button="Save note" close={() => setEditing(false)}
             action={async ({ text }) => {
                 await setNote(failure, text!)
-                reload()
+                await reload()
             }}>
             <label>Note<textarea name="text" rows={2} defaultValue={note?.text} placeholder="I am looking into it" /></label>
         </Confirm>}
@@ -237,6 +237,10 @@ function Messages({ filter }: { filter: Filter }) {
     const toggle = (id: string) => setSelected({
         key, ids: ids === "all" ? [id] : ids.includes(id) ? ids.filter(other => other !== id) : [...ids, id],
     })
+    const discarded = async () => {
+        await Promise.all([loaded.reload(), counted.reload()])
+        setSelected({ key, ids: [] })
+    }
     return <div class={`split ${params.plan ? "chosen" : ""}`}>
         <section>
             <Show loaded={loaded} page="Dead letters">{() => <h1>{unknown?.headline ?? (total === undefined ? "Dead letters that match" : headline(filter, total, ""))}</h1>}</Show>
@@ -245,7 +249,7 @@ function Messages({ filter }: { filter: Filter }) {
             {loaded.error?.status === 400 && filter.payload && <MeantPath typed={filter.payload} />}
             {loaded.data && <>
                 {isOpen(filter) && records.length > 0 && <SelectionBar {...{ ids, total, filter }}
-                    all={() => setSelected({ key, ids: ids === "all" ? [] : "all" })} done={() => { setSelected({ key, ids: [] }); loaded.reload() }} />}
+                    all={() => setSelected({ key, ids: ids === "all" ? [] : "all" })} done={discarded} />}
                 {unknown ? <SimilarQueues names={unknown.similar} /> : records.length === 0 ? loaded.next || loaded.previous ? <p class="empty">No dead letter on this page matches.</p> : <Empty filter={filter} /> : <table class="records" {...stable.hold}>
                     <thead><tr>
                         {isOpen(filter) && <th><span class="unseen">Select</span></th>}
@@ -274,7 +278,7 @@ interface SelectionBarProps {
     filter: Filter
     all: () => void
     /** Called after the selected messages were discarded. */
-    done: () => void
+    done: Reload
 }
 
 /** "All that match" is sent as the filter, so the server counts and selects the messages. */

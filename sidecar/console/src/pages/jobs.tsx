@@ -3,7 +3,7 @@ import { view } from "../address.ts"
 import { type Job, type JobFilter, getJobCounts, getJobs } from "../api.ts"
 import { DEFAULT_GROUP, groupName, number, short, shortId, visible, visibleName } from "../format.ts"
 import { jobName } from "../job-texts.ts"
-import { useList, useLoaded, useStableOrder } from "../load.ts"
+import { type Reload, useList, useLoaded, useStableOrder } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { At, Link, Show, Since } from "../parts/basics.tsx"
 import { FilterLine, TextField } from "../parts/filter.tsx"
@@ -45,13 +45,10 @@ const EMPTY = { retrying: "No job waits for a retry.", running: "No job is runni
 const WHEN = { retrying: "Next attempt", running: "Running for", scheduled: "Runs" }
 const keyOf = (job: Job) => JSON.stringify([job.queue, job.group, job.messageId])
 
-function JobList({ state, filter, changed }: { state: Job["state"]; filter: JobFilter; changed: () => void }) {
+function JobList({ state, filter, changed }: { state: Job["state"]; filter: JobFilter; changed: Reload }) {
     const loaded = useList(state, (after?: string) => getJobs(state, filter, after), 5)
     const stable = useStableOrder(loaded.data?.jobs ?? [], keyOf)
-    const { buttons, outcome } = useJobActions(() => {
-        loaded.reload()
-        changed()
-    })
+    const { buttons, outcome } = useJobActions(() => Promise.all([loaded.reload(), changed()]))
     const hasErrors = state === "retrying" || stable.items.some(job => job.error)
     return <>
         {outcome}

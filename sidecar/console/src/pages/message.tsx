@@ -5,7 +5,7 @@ import { type Life, getJob, getLife, getPayload, revealPayload } from "../api.ts
 import { receiveCommands } from "../commands.ts"
 import { DEFAULT_GROUP, count, eventName, groupName, number, sentence, short, visible, visibleName } from "../format.ts"
 import { jobTypeOf } from "../json.ts"
-import { useLoaded } from "../load.ts"
+import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { CopyAs, CopyButton } from "../parts/copy-as.tsx"
@@ -51,13 +51,10 @@ export function MessagePage() {
 }
 
 /** The attempt, error and worker of each group that runs or retries the message. A job that waits can be cancelled, too. */
-function Attempts({ life: { address, groups }, id, changed }: { life: Life; id: string; changed: () => void }) {
+function Attempts({ life: { address, groups }, id, changed }: { life: Life; id: string; changed: Reload }) {
     const isOpen = groups.some(({ state }) => state === "in_progress" || state === "resting" || state === "waiting")
     const loaded = useLoaded(isOpen ? id : null, () => getJob(address.queue, id), 5, groups.map(({ state }) => state).join())
-    const reload = () => {
-        loaded.reload()
-        changed()
-    }
+    const reload = () => Promise.all([loaded.reload(), changed()])
     return <Show loaded={{ ...loaded, slow: false }}>{({ jobs, queue, messageId, transactionId, jobType }) => {
         const waiting = groups.filter(({ group, state }) => jobType !== null && state === "waiting" && !jobs.some(job => job.group === group))
             .map(({ group }): OpenJob => ({ state: "waiting", queue, group, messageId, transactionId, jobType }))

@@ -4,7 +4,7 @@ import { type QueueGroup, type QueuePage as Page, deleteQueue, getQueue } from "
 import { deleteCommands } from "../commands.ts"
 import { behind, count, duration, groupName, number, retention, visible, visibleName } from "../format.ts"
 import { LATE_SECONDS, REASONS } from "../job-texts.ts"
-import { type Paging, useList, useStableOrder } from "../load.ts"
+import { type Paging, type Reload, useList, useStableOrder } from "../load.ts"
 import { me, readOnlyReason } from "../me.ts"
 import { sample } from "../sample.ts"
 import { At, Link, Runbook, Show } from "../parts/basics.tsx"
@@ -44,7 +44,7 @@ export function QueuePage() {
                 </p>
             </div>
             <About page={data} inPerSecond={inPerSecond} />
-            {options ? <OptionsForm queue={name} options={{ ...data.options }} done={() => { change({ options: undefined }); loaded.reload() }} /> : <>
+            {options ? <OptionsForm queue={name} options={{ ...data.options }} reload={loaded.reload} close={() => change({ options: undefined })} /> : <>
                 {data.groups.length > 0 ? <Groups page={data} reload={loaded.reload} /> : <p class="empty">No consumer group reads this queue yet.</p>}
                 <History queue={name} group={data.group ?? undefined} />
                 <Partitions page={data} paging={loaded} />
@@ -63,7 +63,7 @@ function About({ page: { total, options }, inPerSecond }: { page: Page; inPerSec
     </p>
 }
 
-function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page; reload: () => void }) {
+function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page; reload: Reload }) {
     const stable = useStableOrder(groups, entry => entry.group)
     const { params } = view.value
     const before = (group: string) => sample.value?.groups.find(entry => entry.queue === queue && entry.group === group)?.behindSeconds10 ?? null

@@ -193,7 +193,7 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
         </p>}
         {state === "canary_done" && canary.stillPending > 0 && <p>{count(canary.stillPending, "message")} {canary.stillPending === 1 ? "is" : "are"} not processed yet. This page updates by itself.</p>}
         {!ended && plan.pausedGroups.map(({ queue, consumerGroup }) => <p key={queue + consumerGroup} class="hold actions">
-            <span>{groupName(consumerGroup)} is paused on {visibleName(queue)}, so it does not process the messages.</span> <PauseButton queue={queue} group={consumerGroup} />
+            <span>{groupName(consumerGroup)} is paused on {visibleName(queue)}, so it does not process the messages.</span> <PauseButton queue={queue} group={consumerGroup} paused changed={loaded.reload} />
         </p>)}
         {waitsForApproval(plan) && <p>Another person has to approve this. {me.value?.approveReason && visible(me.value.approveReason)} {me.value?.authentication === "off"
             ? "Without it, another login can approve this in SQL, see “Copy as”." : "Send them the address of this page."}</p>}

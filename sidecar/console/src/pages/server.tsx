@@ -88,7 +88,7 @@ function Switch({ kind, title, off, on, children }: SwitchProps) {
         <p class="actions"><button type="button" disabled={!isAdmin} onClick={() => setAsking(true)}>{verb}…</button>{!isAdmin && <small>Only an admin can change this.</small>}</p>
         {asking && <Confirm title={verb} button={verb} close={() => setAsking(false)} action={async () => {
             await setMaintenance(kind, !isOn)
-            sampleNow()
+            await sampleNow()
         }}>
             <p>From now on: {isOn ? off : on}</p>
             <p>This changes only the server that answers this page.</p>

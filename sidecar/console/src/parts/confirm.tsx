@@ -6,7 +6,7 @@ interface ConfirmProps {
     title: string
     /** Names what the button does. */
     button: string
-    /** Without an action, the button only closes the dialog. */
+    /** Without an action, the button only closes the dialog. The dialog stays until the action ends, so await its `Reload`. */
     action?: (fields: Record<string, string>) => Promise<unknown>
     close: () => void
     disabled?: boolean

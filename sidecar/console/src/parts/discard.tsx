@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { type Selection, discard } from "../api.ts"
 import { discardCommands } from "../commands.ts"
 import { count, failedSpan } from "../format.ts"
-import { useLoaded } from "../load.ts"
+import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { Confirm } from "./confirm.tsx"
 import { CopyAs } from "./copy-as.tsx"
@@ -17,7 +17,7 @@ const CAUSES: [string, string][] = [
 ]
 
 /** Discards dead letters, after the server has counted them. */
-export function DiscardButton({ selection, done }: { selection: Selection; done: () => void }) {
+export function DiscardButton({ selection, done }: { selection: Selection; done: Reload }) {
     const [asking, setAsking] = useState(false)
     return <>
         <button type="button" disabled={!!readOnlyReason()} onClick={() => setAsking(true)}>Discard…</button>
@@ -25,7 +25,7 @@ export function DiscardButton({ selection, done }: { selection: Selection; done:
     </>
 }
 
-function DiscardDialog({ selection, done, close }: { selection: Selection; done: () => void; close: () => void }) {
+function DiscardDialog({ selection, done, close }: { selection: Selection; done: Reload; close: () => void }) {
     const [cause, setCause] = useState("")
     const [note, setNote] = useState("")
     const { data, error } = useLoaded(JSON.stringify(selection), () => discard({ ...selection, cause: "test", note: "dry run", dryRun: true }))
@@ -34,7 +34,7 @@ function DiscardDialog({ selection, done, close }: { selection: Selection; done:
     return <Confirm title={`Discard ${messages}`} button={`Discard ${messages}`} disabled={!data?.matching} close={close}
         action={async () => {
             await discard({ ...selection, cause, note })
-            done()
+            await done()
         }}>
         <p>They will not be replayed. They stay in the database with your decision.</p>
         {span && <p>{span}</p>}

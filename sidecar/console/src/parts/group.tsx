@@ -2,6 +2,7 @@ import { useState } from "preact/hooks"
 import { setPaused } from "../api.ts"
 import { pauseCommands } from "../commands.ts"
 import { count, groupName, visibleName } from "../format.ts"
+import type { Reload } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { isPaused, sample, showPaused } from "../sample.ts"
 import { Confirm } from "./confirm.tsx"
@@ -13,7 +14,7 @@ interface PauseProps {
     short?: boolean
     /** Without it, the last sample says whether the group is paused. */
     paused?: boolean
-    changed?: () => void
+    changed?: Reload
 }
 
 /** Pauses a consumer group, or resumes it if it is paused. */
@@ -24,8 +25,8 @@ export function PauseButton({ queue, group, short, paused = isPaused(queue, grou
     const waiting = sample.value?.groups.find(entry => entry.queue === queue && entry.group === group)?.waiting
     const change = async () => {
         await setPaused(queue, group, !paused, reason)
+        await changed?.()
         showPaused(queue, group, !paused)
-        changed?.()
     }
     return <>
         <button type="button" data-key={short ? undefined : "p"} disabled={!!readOnlyReason()} onClick={() => setAsking(true)}>

@@ -4,6 +4,7 @@ import { type BehindReason, type Job, cancelJob, runJob } from "../api.ts"
 import { jobCommands } from "../commands.ts"
 import { DEFAULT_GROUP, groupName, number, visible, visibleName } from "../format.ts"
 import { CANCEL_RESULTS, LATE_SECONDS, REASONS, RUN_RESULTS, jobName } from "../job-texts.ts"
+import type { Reload } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { clock } from "../sample.ts"
 import { At, Facts, Link, Problem, Since } from "./basics.tsx"
@@ -29,11 +30,11 @@ export function ReasonTag({ of: { paused, reason, dueSeconds } }: { of: { paused
 }
 
 /** Carries out actions on the rows of a list. `Outcome` stands outside the list, because an action can take its row away. */
-export function useOutcome(changed: () => void) {
+export function useOutcome(changed: Reload) {
     const [outcome, setOutcome] = useState({ text: "", failed: false })
     const say = (text: string) => {
         setOutcome({ text, failed: false })
-        changed()
+        return changed()
     }
     /** Returns the handler of a button. The second click of a double click could hit the row that has moved up. */
     const onClick = (action: () => Promise<string>) => (event: MouseEvent) => {
@@ -43,13 +44,13 @@ export function useOutcome(changed: () => void) {
 }
 
 /** Returns the buttons "Run now" and "Cancel" for any job, and the element that asks before a cancel and reports results. */
-export function useJobActions(changed: () => void, cancelled?: () => void) {
+export function useJobActions(changed: Reload, cancelled?: () => void) {
     const { say, onClick, outcome } = useOutcome(changed)
     const [asked, setAsked] = useState<OpenJob | null>(null)
     const cancel = async (job: OpenJob) => {
         const result = await cancelJob(job)
         if (result === "cancelled" && cancelled) cancelled()
-        else say(`${jobName(job)} ${CANCEL_RESULTS[result]}`)
+        else await say(`${jobName(job)} ${CANCEL_RESULTS[result]}`)
     }
     return {
         buttons: (job: OpenJob) => <>
@@ -83,7 +84,7 @@ export const WorkerLink = ({ job: { queue, worker } }: { job: Job }) => (worker 
 const TITLES = { scheduled: "Scheduled", running: "Running", retrying: "Waits for a retry", waiting: "Waits for a worker" }
 
 /** Shows what each group is doing with one job, and offers the actions. */
-export function JobStates({ jobs, changed, cancelled }: { jobs: OpenJob[]; changed: () => void; cancelled?: () => void }) {
+export function JobStates({ jobs, changed, cancelled }: { jobs: OpenJob[]; changed: Reload; cancelled?: () => void }) {
     const { buttons, outcome } = useJobActions(changed, cancelled)
     return <>
         {outcome}

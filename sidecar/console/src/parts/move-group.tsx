@@ -2,13 +2,13 @@ import { useState } from "preact/hooks"
 import { BEGINNING, type Position, seek, trySeek } from "../api.ts"
 import { seekCommands } from "../commands.ts"
 import { count, exactTime, groupName, localTime, visibleName } from "../format.ts"
-import { useLoaded } from "../load.ts"
+import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { Confirm } from "./confirm.tsx"
 import { CopyAs } from "./copy-as.tsx"
 
 /** Moves the position of a consumer group in a queue, after the server has counted what that means. */
-export function MoveButton({ queue, group, done }: { queue: string; group: string; done: () => void }) {
+export function MoveButton({ queue, group, done }: { queue: string; group: string; done: Reload }) {
     const [asking, setAsking] = useState(false)
     return <>
         <button type="button" disabled={!!readOnlyReason()} onClick={() => setAsking(true)}>Move…</button>
@@ -16,7 +16,7 @@ export function MoveButton({ queue, group, done }: { queue: string; group: strin
     </>
 }
 
-function MoveDialog({ queue, group, done, close }: { queue: string; group: string; done: () => void; close: () => void }) {
+function MoveDialog({ queue, group, done, close }: { queue: string; group: string; done: Reload; close: () => void }) {
     const [to, setTo] = useState("end")
     const [time, setTime] = useState(() => localTime(new Date(Date.now() - 3600_000).toISOString()))
     const position: Position | null = to === "end" ? { toEnd: true } : to === "beginning" ? { timestamp: BEGINNING } : time ? { timestamp: new Date(time).toISOString() } : null
@@ -28,7 +28,7 @@ function MoveDialog({ queue, group, done, close }: { queue: string; group: strin
         button={effect ? `Move and ${effect}` : "Move"}
         action={async () => {
             await seek(queue, group, position!)
-            done()
+            await done()
         }}>
         <fieldset>
             <legend>Continue with</legend>

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { type OptionSchema, type QueueOptions, configure, getOptionSchemas } from "../api.ts"
 import { configureCommands } from "../commands.ts"
 import { count, visible } from "../format.ts"
-import { useLoaded } from "../load.ts"
+import { type Reload, useLoaded } from "../load.ts"
 import { readOnlyReason } from "../me.ts"
 import { trimmed, typedDecimal, typedInteger } from "../typed.ts"
 import { Problem, Show } from "./basics.tsx"
@@ -35,25 +35,29 @@ function parsed(text: string, { type }: OptionSchema): unknown {
 }
 
 /** Changes options of a queue. The fields and their explanations come from the server's description of its API. */
-export function OptionsForm({ queue, options, done }: { queue: string; options: QueueOptions; done: () => void }) {
+export function OptionsForm({ queue, options, reload, close }: { queue: string; options: QueueOptions; reload: Reload; close: () => void }) {
     const loaded = useLoaded("options", getOptionSchemas)
-    return <Show loaded={loaded}>{schemas => <Fields {...{ queue, options, done, schemas }} />}</Show>
+    return <Show loaded={loaded}>{schemas => <Fields {...{ queue, options, reload, close, schemas }} />}</Show>
 }
 
-function Fields({ queue, options, done, schemas }: Parameters<typeof OptionsForm>[0] & { schemas: Record<string, OptionSchema> }) {
+function Fields({ queue, options, reload, close, schemas }: Parameters<typeof OptionsForm>[0] & { schemas: Record<string, OptionSchema> }) {
     const [changed, setChanged] = useState<Record<string, string>>({})
     const [refused, setRefused] = useState("")
+    const [busy, setBusy] = useState(false)
     const known = Object.keys(schemas).filter(name => name in options && !WITHOUT_EFFECT.test(schemas[name]!.description))
     const sections = Object.entries({ ...SECTIONS, Delivery: known.filter(name => !Object.values(SECTIONS).flat().includes(name)) })
     const changes = Object.entries(changed).filter(([name, text]) => text !== textOf(options[name]))
     const values = () => Object.fromEntries(changes.map(([name, text]) => [name, parsed(text, schemas[name]!)]))
     const save = async (event: SubmitEvent) => {
         event.preventDefault()
+        setBusy(true)
         try {
             await configure(queue, values())
-            done()
+            await reload()
+            close()
         } catch (failure) {
             setRefused((failure as Error).message)
+            setBusy(false)
         }
     }
     return <form class="options" onSubmit={save}>
@@ -68,8 +72,8 @@ function Fields({ queue, options, done, schemas }: Parameters<typeof OptionsForm
                 <li key={name}><b>{name}</b> {visible(textOf(options[name])) || "empty"} → {visible(text) || "empty"}</li>)}</ul>}
             {refused && <Problem text={refused} />}
             <p class="actions">
-                <button class="primary" disabled={!changes.length || !!readOnlyReason()}>{changes.length ? `Save ${count(changes.length, "change")}` : "Nothing changed"}</button>
-                <button type="button" data-key="Escape" onClick={done}>Back</button>
+                <button class="primary" disabled={busy || !changes.length || !!readOnlyReason()}>{changes.length ? `Save ${count(changes.length, "change")}` : "Nothing changed"}</button>
+                <button type="button" data-key="Escape" onClick={close}>Back</button>
                 {changes.length > 0 && <CopyAs commands={configureCommands(queue, values())} />}
                 {readOnlyReason() && <small>{readOnlyReason()}</small>}
             </p>
