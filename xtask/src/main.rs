@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo xtask schema                           print the install script
-//! cargo xtask schema --write | --check         write it to sql/full/ and the reference to docs/, or check them
+//! cargo xtask schema --write | --check         write or check sql/full/, the reference in docs/ and the options' schemas
 //! cargo xtask layers                           check which module uses which, see layers.rs
 //! cargo xtask install [PG_CONFIG] [PROFILE]    build the extension, and install it into a PostgreSQL
 //! cargo xtask package [PG_CONFIG]              make a release build as .tar.gz and .deb in target/package/

@@ -59,7 +59,7 @@ fn without_grants(script: &str, grants: &mut String) -> String {
     rest
 }
 
-/// Writes the install script to `sql/full/`, and the reference pages.
+/// Writes the install script to `sql/full/`, the reference pages, and the schemas of the queue options.
 pub fn write(root: &Path) -> Result<()> {
     for (path, text) in generated_files(root)? {
         fs::write(&path, text).wrap_err_with(|| format!("cannot write {}", path.display()))?;
@@ -68,7 +68,7 @@ pub fn write(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails if the install script in `sql/full/` or a reference page is outdated.
+/// Fails if the install script in `sql/full/` or another generated file is outdated.
 pub fn check(root: &Path) -> Result<()> {
     for (path, now) in generated_files(root)? {
         ensure!(
@@ -84,7 +84,7 @@ pub fn check(root: &Path) -> Result<()> {
 fn generated_files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
     let sql = root.join("sql");
     let mut files = vec![(sql.join("full").join(file_name()), assemble(&sql)?)];
-    files.extend(reference::pages(root)?);
+    files.extend(reference::files(root)?);
     Ok(files)
 }
 

@@ -1263,12 +1263,15 @@ export interface Options {
      */
     deadLetterRules?:
         | {
-              pattern: string
               class: "transient" | "permanent" | "poison" | "malformed" | "expired" | "policy" | "unknown"
               code?: string
+              pattern: string
           }[]
         | null
     deadLetterPayload?: "keep" | "redact" | "encrypt" | null
+    /**
+     * @maxItems 64
+     */
     redactionAllow?: string[] | null
     requireApproval?: boolean | null
     owner?: string | null
@@ -1587,9 +1590,9 @@ export interface EffectiveOptions {
     retentionSinkHoldMaxSeconds: number
     deadLetterTo: string
     deadLetterRules: {
-        pattern: string
         class: string
         code: string
+        pattern: string
     }[]
     deadLetterPayload: string
     redactionAllow: string[]
@@ -1597,6 +1600,7 @@ export interface EffectiveOptions {
     owner: string
     runbook: string
     severity: string
+    deadLetterEffect: string
     retryBackoff: string
     retryMaxDelay: number
     retryJitter: number
@@ -1611,7 +1615,6 @@ export interface EffectiveOptions {
     partitionConcurrency: number
     rateLimit?: number
     ratePeriodSeconds?: number
-    deadLetterEffect: string
 }
 export interface Replayed {
     success: true

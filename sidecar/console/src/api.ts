@@ -261,6 +261,8 @@ export interface OptionSchema {
     description: string
     default?: unknown
     enum?: (string | null)[]
+    "x-section": string
+    "x-without-effect"?: boolean
 }
 export async function getOptionSchemas(): Promise<Record<string, OptionSchema>> {
     const { components } = await (await send("openapi.json")).json()

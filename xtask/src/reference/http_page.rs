@@ -28,8 +28,12 @@ struct Route<'a> {
     operation: &'a Value,
 }
 
-pub fn render(openapi: &str) -> Result<String> {
-    let document: Value = serde_json::from_str(openapi).wrap_err("openapi.json is not JSON")?;
+/// The schemas of the file `generated` replace those in `openapi`, which was joined when this program was compiled.
+pub fn render(openapi: &str, generated: &str) -> Result<String> {
+    let mut document: Value = serde_json::from_str(openapi).wrap_err("openapi.json is not JSON")?;
+    for (name, schema) in members(&serde_json::from_str::<Value>(generated)?["components"]["schemas"]) {
+        document["components"]["schemas"][name] = schema.clone();
+    }
     let mut routes: Vec<Route> = members(&document["paths"])
         .flat_map(|(path, methods)| {
             members(methods)

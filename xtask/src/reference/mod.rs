@@ -1,33 +1,52 @@
-//! Generates the reference pages: `sql.md` from the sources in `sql/`, and `http.md` from `sidecar/openapi/`.
+//! Generates the reference pages: `sql.md` from the sources in `sql/`, `http.md` from `sidecar/openapi/`, and the tables
+//! of `options.md` and `sidecar/openapi/queue-options.json` from the options that `queen-core` declares.
 //!
-//! A page begins with a hand-written part, which stays. Everything below its marker is generated.
+//! What a page has outside of its markers is hand-written, and stays.
 
 mod catalog;
 mod function;
 mod header;
 mod http_page;
 mod markdown;
+mod queue_options;
 mod sql_page;
 
 pub use catalog::Catalog;
 
 use eyre::{Context, OptionExt, Result};
+use queue_options::QueueOptions;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const MARKER: &str = "<!-- `cargo xtask schema --write` generates the rest of this page. -->\n";
+const OPTIONS_BEGIN: &str =
+    "<!-- `cargo xtask schema --write` generates this part from crates/queen-core/src/options/table.rs. -->\n";
+const OPTIONS_END: &str = "<!-- End of the generated part. -->\n";
 
-/// Returns the path and the current text of each page.
-pub fn pages(root: &Path) -> Result<Vec<(PathBuf, String)>> {
+/// Returns the path and the current text of each file.
+pub fn files(root: &Path) -> Result<Vec<(PathBuf, String)>> {
+    let options = QueueOptions::read(root)?;
+    let schemas = options.openapi();
     let sql = sql_page::render(&Catalog::read(&root.join("sql"))?);
-    let http = http_page::render(queen_openapi::DOCUMENT)?;
-    let page = |(name, generated): (&str, String)| {
-        let path = root.join("docs/reference").join(name);
-        let old = read(&path)?;
-        let (head, _) = old.split_once(MARKER).ok_or_eyre(format!("{} lacks the line {MARKER}", path.display()))?;
-        Ok((path, format!("{head}{MARKER}\n{}\n", generated.trim())))
-    };
-    [("sql.md", sql), ("http.md", http)].into_iter().map(page).collect()
+    let http = http_page::render(queen_openapi::DOCUMENT, &schemas)?;
+    let folder = root.join("docs/reference");
+    Ok(vec![
+        (root.join("sidecar/openapi/queue-options.json"), schemas),
+        page(folder.join("options.md"), OPTIONS_BEGIN, &options.manual(), Some(OPTIONS_END))?,
+        page(folder.join("sql.md"), MARKER, &sql, None)?,
+        page(folder.join("http.md"), MARKER, &http, None)?,
+    ])
+}
+
+/// Returns the page with `generated` after the line `begin`, up to the line `end` or the end of the page.
+fn page(path: PathBuf, begin: &str, generated: &str, end: Option<&str>) -> Result<(PathBuf, String)> {
+    let old = read(&path)?;
+    let split = |marker: &str| old.split_once(marker).ok_or_eyre(format!("{} lacks the line {marker}", path.display()));
+    let mut text = format!("{}{begin}\n{}\n", split(begin)?.0, generated.trim());
+    if let Some(end) = end {
+        text.extend(["\n", end, split(end)?.1]);
+    }
+    Ok((path, text))
 }
 
 fn read(path: &Path) -> Result<String> {

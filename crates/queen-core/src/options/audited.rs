@@ -2,32 +2,30 @@
 //! audit log records changes of governance options.
 
 use super::QueueOptions;
+use super::declaration::{Audit, Declaration};
+use super::table::DECLARATIONS;
 use crate::mask::mask;
 use serde_json::{Map, Value, json};
 
-/// JSON names of the options whose changes the audit log records, in the order of the documentation.
-pub const GOVERNANCE_OPTIONS: [&str; 20] = [
-    "deadLetterQueue",
-    "dlqAfterMaxRetries",
-    "retentionEnabled",
-    "retentionSeconds",
-    "completedRetentionSeconds",
-    "maxWaitTimeSeconds",
-    "encryptionEnabled",
-    "retentionSinkHold",
-    "retentionSinkHoldMaxSeconds",
-    "deadLetterTo",
-    "deadLetterRules",
-    "deadLetterPayload",
-    "redactionAllow",
-    "requireApproval",
-    "owner",
-    "runbook",
-    "severity",
-    "deadLetterEffect",
-    "autoPauseCount",
-    "groupIdleSeconds",
-];
+/// JSON names of the options whose changes the audit log records. Over HTTP, only an admin can change them.
+pub const GOVERNANCE_OPTIONS: [&str; governance_names().1] = match governance_names().0.first_chunk() {
+    Some(names) => *names,
+    None => unreachable!(),
+};
+
+/// Returns an array that begins with the names of the governance options, and their number.
+const fn governance_names() -> ([&'static str; DECLARATIONS.len()], usize) {
+    let mut names = [""; DECLARATIONS.len()];
+    let (mut at, mut found) = (0, 0);
+    while at < DECLARATIONS.len() {
+        if DECLARATIONS[at].is_governance() {
+            names[found] = DECLARATIONS[at].name;
+            found += 1;
+        }
+        at += 1;
+    }
+    (names, found)
+}
 
 impl QueueOptions {
     /// Returns the governance options whose values in `to` differ, with both values, such as `{"requireApproval":
@@ -37,18 +35,20 @@ impl QueueOptions {
     /// deleted.
     pub fn governance_changes(&self, to: &Self) -> Option<Value> {
         let [before, after] = [self, to].map(|options| serde_json::to_value(options).unwrap_or_default());
-        let changes: Map<String, Value> = GOVERNANCE_OPTIONS
+        let changes: Map<String, Value> = DECLARATIONS
             .iter()
-            .filter(|name| before[**name] != after[**name])
-            .map(|name| ((*name).to_owned(), json!({"from": shown(name, &before), "to": shown(name, &after)})))
+            .filter(|option| option.is_governance() && before[option.name] != after[option.name])
+            .map(|option| {
+                (option.name.to_owned(), json!({"from": shown(option, &before), "to": shown(option, &after)}))
+            })
             .collect();
         (!changes.is_empty()).then_some(Value::Object(changes))
     }
 }
 
-fn shown(name: &str, options: &Value) -> Value {
-    match &options[name] {
-        Value::String(text) if matches!(name, "owner" | "runbook" | "severity") => mask(text).into_owned().into(),
+fn shown(option: &Declaration, options: &Value) -> Value {
+    match &options[option.name] {
+        Value::String(text) if option.audit == Audit::Masked => mask(text).into_owned().into(),
         value => value.clone(),
     }
 }

@@ -17,18 +17,6 @@ pub enum Backoff {
     Exponential,
 }
 
-impl Backoff {
-    /// Parses the value of the queue option `retryBackoff`.
-    pub fn parse(word: &str) -> Option<Self> {
-        match word {
-            "none" => Some(Self::None),
-            "fixed" => Some(Self::Fixed),
-            "exponential" => Some(Self::Exponential),
-            _ => None,
-        }
-    }
-}
-
 /// The random variation of a pause, as a share of the pause from 0 to 1.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Jitter(f64);

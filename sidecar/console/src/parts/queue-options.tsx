@@ -8,16 +8,8 @@ import { trimmed, typedDecimal, typedInteger } from "../typed.ts"
 import { Problem, Show } from "./basics.tsx"
 import { CopyAs } from "./copy-as.tsx"
 
-const SECTIONS: Record<string, string[]> = {
-    People: ["owner", "runbook", "severity", "requireApproval"],
-    Retries: ["retryLimit", "retryDelay", "retryBackoff", "retryMaxDelay", "retryJitter", "maxElapsedSeconds", "maxDeliveries", "deadlines"],
-    Limits: ["concurrency", "partitionConcurrency", "rateLimit", "ratePeriodSeconds"],
-    "Dead letters": ["deadLetterQueue", "dlqAfterMaxRetries", "deadLetterTo", "deadLetterPayload", "redactionAllow", "deadLetterRules", "autoPauseCount", "autoPauseSeconds"],
-    Retention: ["retentionEnabled", "retentionSeconds", "completedRetentionSeconds", "maxWaitTimeSeconds"],
-}
-/** Sentences of the API's description that are only about JSON, and options that exist for clients of Queen MQ. */
-const ABOUT_JSON = /\.? ?(A number may be sent as a string|null sets the default)/g
-const WITHOUT_EFFECT = /without effect/
+/** The sections that come first. The schemas name the section of each option. */
+const FIRST_SECTIONS = ["People", "Retries", "Limits", "Dead letters", "Storage"]
 
 /** Returns the value of an option as text in its field. */
 const textOf = (value: unknown) => (typeof value === "string" ? value : JSON.stringify(value) ?? "")
@@ -44,8 +36,9 @@ function Fields({ queue, options, reload, close, schemas }: Parameters<typeof Op
     const [changed, setChanged] = useState<Record<string, string>>({})
     const [refused, setRefused] = useState("")
     const [busy, setBusy] = useState(false)
-    const known = Object.keys(schemas).filter(name => name in options && !WITHOUT_EFFECT.test(schemas[name]!.description))
-    const sections = Object.entries({ ...SECTIONS, Delivery: known.filter(name => !Object.values(SECTIONS).flat().includes(name)) })
+    const known = Object.keys(schemas).filter(name => name in options && !schemas[name]!["x-without-effect"])
+    const sectionOf = (name: string) => schemas[name]!["x-section"]
+    const sections = [...new Set([...FIRST_SECTIONS, ...known.map(sectionOf)])]
     const changes = Object.entries(changed).filter(([name, text]) => text !== textOf(options[name]))
     const values = () => Object.fromEntries(changes.map(([name, text]) => [name, parsed(text, schemas[name]!)]))
     const save = async (event: SubmitEvent) => {
@@ -61,10 +54,10 @@ function Fields({ queue, options, reload, close, schemas }: Parameters<typeof Op
         }
     }
     return <form class="options" onSubmit={save}>
-        {sections.map(([title, names]) => <fieldset key={title}>
+        {sections.map(title => <fieldset key={title}>
             <legend>{title}</legend>
             {title === "Retries" && <p class="quiet">Workers of the job libraries count attempts and choose pauses themselves, so retryLimit and the delays do not apply to their jobs.</p>}
-            {names.filter(name => known.includes(name)).map(name => <OptionField key={name} name={name} schema={schemas[name]!}
+            {known.filter(name => sectionOf(name) === title).map(name => <OptionField key={name} name={name} schema={schemas[name]!}
                 text={changed[name] ?? textOf(options[name])} change={text => setChanged({ ...changed, [name]: text })} />)}
         </fieldset>)}
         <div class="save">
@@ -82,7 +75,6 @@ function Fields({ queue, options, reload, close, schemas }: Parameters<typeof Op
 }
 
 function OptionField({ name, schema, text, change }: { name: string; schema: OptionSchema; text: string; change: (text: string) => void }) {
-    const explanation = schema.description.replaceAll(ABOUT_JSON, "")
     const field = { value: text, onInput: (event: { currentTarget: { value: string } }) => change(event.currentTarget.value), "aria-describedby": `about-${name}` }
     const choices = schema.type.includes("boolean") ? ["true", "false"] : schema.enum?.filter(value => value !== null)
     return <label>
@@ -92,6 +84,6 @@ function OptionField({ name, schema, text, change }: { name: string; schema: Opt
             : schema.type.includes("string") ? <input {...field} />
             // A field of the type number would drop the comma of 1,5 and read 604.000 as 604.
             : <input required inputMode="decimal" {...field} />}
-        <small id={`about-${name}`}>{explanation}.{schema.default !== undefined && schema.default !== "" && ` Default: ${textOf(schema.default)}.`}</small>
+        <small id={`about-${name}`}>{schema.description}.{schema.default !== undefined && schema.default !== "" && ` Default: ${textOf(schema.default)}.`}</small>
     </label>
 }

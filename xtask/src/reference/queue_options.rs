@@ -1,0 +1,171 @@
+//! Renders the queue options of `queen-core` as OpenAPI schemas, and as the tables of `docs/reference/options.md`.
+
+use super::markdown::{code_list, table};
+use eyre::{Context, Result, ensure};
+use serde_json::{Map, Value, json};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// The sidecar returns options as they are stored, so a queue lacks those that are newer than its last change. This is
+/// the first one that can be missing.
+const FIRST_OPTIONAL: &str = "rateLimit";
+/// `POST /api/v1/configure` returns these beside the options.
+const BESIDE_OPTIONS: [&str; 2] = ["namespace", "task"];
+
+/// The result of `queen_core::options::describe`.
+pub struct QueueOptions(Vec<Value>);
+
+impl QueueOptions {
+    /// Asks a program of `queen-core`. As a dependency, that crate would be built once more for each installation.
+    pub fn read(root: &Path) -> Result<Self> {
+        let output = Command::new(std::env::var("CARGO").unwrap_or("cargo".to_owned()))
+            .current_dir(root)
+            .args(["run", "--quiet", "-p", "queen-core", "--bin", "queen-options"])
+            .stderr(Stdio::inherit())
+            .output()
+            .wrap_err("cannot run cargo")?;
+        ensure!(output.status.success(), "the program queen-options of queen-core failed");
+        Ok(Self(serde_json::from_slice(&output.stdout)?))
+    }
+
+    /// Returns a file for `sidecar/openapi/`. It is put together as text, because serde_json would sort the options.
+    pub fn openapi(&self) -> String {
+        let properties = |schema: fn(&Value) -> Value| {
+            let lines = self.0.iter().map(|option| format!("          {}: {}", option["name"], schema(option)));
+            lines.collect::<Vec<_>>().join(",\n")
+        };
+        let names = self.0.iter().map(|option| text(&option["name"]));
+        let required: Value =
+            names.take_while(|name| *name != FIRST_OPTIONAL).filter(|name| !BESIDE_OPTIONS.contains(name)).collect();
+        let (sent, stored) = (properties(sent_schema), properties(|option| stored_schema(&option["schema"])));
+        format!(
+            r#"{{
+  "components": {{
+    "schemas": {{
+      "Options": {{
+        "$comment": "`make fmt` generates this schema and EffectiveOptions from crates/queen-core/src/options/table.rs.",
+        "type": "object",
+        "description": "Options of a queue. Absent ones keep their value, and null sets the default. Unknown names are ignored. A number may be sent as a string.",
+        "properties": {{
+{sent}
+        }}
+      }},
+      "EffectiveOptions": {{
+        "type": "object",
+        "required": {required},
+        "properties": {{
+{stored}
+        }}
+      }}
+    }}
+  }}
+}}
+"#
+        )
+    }
+
+    /// Returns a table for each section, and the lists of special options.
+    pub fn manual(&self) -> String {
+        let mut rest: Vec<&Value> = self.0.iter().filter(|option| option["withoutEffect"] == false).collect();
+        let mut page = String::new();
+        while let Some(section) = rest.first().map(|&option| &option["section"]) {
+            let rows = rest.extract_if(.., |option| option["section"] == *section).map(row);
+            page += &table(&[&text(section).to_lowercase(), "default", "values", "meaning"], rows);
+        }
+        let with = |flag: &str| code_list(self.0.iter().filter(|o| o[flag] == true).map(|o| text(&o["name"])));
+        format!(
+            "{page}These are accepted for Queen MQ's clients, and have no effect: {}.\n\n\
+             The audit log records changes of these, and over HTTP only an admin can change them: {}.\n",
+            with("withoutEffect"),
+            with("governance"),
+        )
+    }
+}
+
+/// Returns the schema of an option in a request, where null sets the default.
+fn sent_schema(option: &Value) -> Value {
+    let mut schema = option["schema"].clone();
+    schema["type"] = json!([schema["type"], "null"]);
+    if let Some(Value::Array(words)) = schema.get_mut("enum") {
+        words.push(Value::Null);
+    }
+    let mut description = text(&option["description"]).trim_end_matches('.').to_owned();
+    if let Some(other) = option["otherDefault"].as_str() {
+        description += &format!(". Other default: {other}");
+    }
+    schema["description"] = plain_text(&description).into();
+    schema["default"] = option["default"].clone();
+    schema["x-section"] = option["section"].clone();
+    if option["withoutEffect"] == true {
+        schema["x-without-effect"] = true.into();
+    }
+    schema
+}
+
+/// Returns the schema of a stored value. It has only the types, because the value may be older than a rule.
+fn stored_schema(schema: &Value) -> Value {
+    let mut stored = json!({"type": schema["type"]});
+    if let Some(items) = schema.get("items") {
+        stored["items"] = stored_schema(items);
+    }
+    if let Some(properties) = schema["properties"].as_object() {
+        stored["required"] = properties.keys().cloned().collect();
+        stored["properties"] =
+            properties.iter().map(|(key, value)| (key.clone(), stored_schema(value))).collect::<Map<_, _>>().into();
+    }
+    stored
+}
+
+fn row(option: &Value) -> Vec<String> {
+    let default = match &option["default"] {
+        Value::String(word) if word.is_empty() => "empty".to_owned(),
+        Value::String(word) => format!("`{word}`"),
+        list @ Value::Array(_) => format!("`{list}`"),
+        other => other.to_string(),
+    };
+    let other_default = option["otherDefault"].as_str().map(|other| format!("; {other}")).unwrap_or_default();
+    let meaning = text(&option["description"]).trim_end_matches('.').replace("](options.md#", "](#");
+    vec![format!("`{}`", text(&option["name"])), default + &other_default, values(&option["schema"]), meaning]
+}
+
+/// Says which values a schema allows.
+fn values(schema: &Value) -> String {
+    if let Some(words) = schema["enum"].as_array() {
+        return code_list(words.iter().map(text));
+    }
+    match (text(&schema["type"]), schema["minimum"].as_i64(), schema["maximum"].as_i64()) {
+        ("boolean", ..) => "true, false".to_owned(),
+        ("string", ..) => "text".to_owned(),
+        ("array", ..) => format!("list of up to {}", schema["maxItems"]),
+        (_, Some(least), Some(most)) if most == i64::from(i32::MAX) => format!("{least} to 2³¹ − 1"),
+        (_, Some(least), Some(most)) if most < i64::MAX => format!("{least} to {most}"),
+        (kind, ..) => kind.to_owned(),
+    }
+}
+
+/// Drops backticks, and the targets of links.
+fn plain_text(markdown: &str) -> String {
+    let (mut plain, mut rest) = (String::new(), markdown);
+    while let Some((before, after)) = rest.split_once("](")
+        && let Some((start, label)) = before.rsplit_once('[')
+        && let Some((_, after)) = after.split_once(')')
+    {
+        plain.extend([start, label]);
+        rest = after;
+    }
+    (plain + rest).replace('`', "")
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::plain_text;
+
+    #[test]
+    fn plain_text_keeps_the_words_of_links_and_other_brackets() {
+        assert_eq!(plain_text("`$.a[*]` of [`pop`](sql.md#pop) (or [b](c)), [d]"), "$.a[*] of pop (or b), [d]");
+    }
+}
