@@ -210,7 +210,7 @@ async fn unknown_keys_are_rejected_with_the_known_ones() {
         (format!("plans/{none}/pause"), json!({"note": "n"}), "must be empty"),
         (format!("plans/{none}/resume"), json!({"note": "n"}), "must be empty"),
         (format!("{none}/repair"), json!({"payload": 1, "reason": "r", "toQueue": "q"}), "partition"),
-        ("discard".to_owned(), json!({"ids": [], "cause": "test", "note": "n", "reason": "r"}), "cause"),
+        ("discard".to_owned(), json!({"ids": [], "cause": "test", "note": "n", "queue": "q"}), "cause"),
     ] {
         let response = http.post(&format!("/api/v1/dlq/{path}"), &body).await.expect(400);
         assert!(response["error"].as_str().unwrap().contains(known), "{path}: {response}");

@@ -18,6 +18,7 @@ mod dead_letter_export;
 mod dead_letters;
 mod disconnects;
 mod fresh_names;
+mod harmless_input;
 mod health;
 mod http_details;
 mod invalid_keys;

@@ -36,7 +36,11 @@ async fn a_delete_refuses_what_would_widen_it() {
     for (path, cause) in [
         (format!("{purge}&group=other"), "unknown parameter \"group\"; known are queue, consumerGroup"),
         (format!("{purge}&dryRun=true"), "unknown parameter \"dryRun\""),
-        (format!("{purge}&consumerGroup="), "consumerGroup is empty"),
+        (format!("{purge}&consumerGroup=other&consumerGroup="), "several values"),
+        (format!("{purge}&consumerGroup=g&group=other"), "unknown parameter \"group\""),
+        (format!("{purge}&customer=7"), "unknown parameter \"customer\""),
+        (format!("{purge}&force=false"), "unknown parameter \"force\""),
+        (format!("{purge}&dryRun"), "unknown parameter \"dryRun\""),
         (format!("{purge}&consumerGroup=other&consumerGroup=g"), "several values"),
         (format!("/api/v1/resources/queues/{queue}?partition=p"), "unknown parameter \"partition\""),
         (format!("/api/v1/consumer-groups/g?queue={queue}"), "unknown parameter \"queue\""),
@@ -45,7 +49,14 @@ async fn a_delete_refuses_what_would_widen_it() {
         let error = refusal(&http.delete(&path).await);
         assert!(error.contains(cause), "{path}: {error}");
     }
-    refusal(&http.send(http.request(Method::DELETE, &purge).body(r#"{"consumerGroup":"other"}"#)).await);
+    let nulls: String = (0..100).map(|n| format!("\"key{n}\":null,")).collect();
+    let hidden = format!("{{{nulls}\"consumerGroup\":\"other\"}}");
+    for body in [r#"{"consumerGroup":"other"}"#, r#"{"queue":"other"}"#, r#"{"ids":[]}"#, "[1]", "group=other", &hidden]
+    {
+        refusal(&http.send(http.request(Method::DELETE, &purge).body(body.to_owned())).await);
+    }
+    let keep_subscription = http.request(Method::DELETE, &format!("/api/v1/consumer-groups/g/queues/{queue}"));
+    refusal(&http.send(keep_subscription.body(r#"{"deleteMetadata":false}"#)).await);
     assert_eq!(dead_letters(http, &queue).await.len(), 1);
     // The published client for Rust sends an empty object with every request.
     assert_eq!(http.send(http.request(Method::DELETE, &purge).body("{}")).await.expect(200)["deleted"], 1);

@@ -2,6 +2,7 @@
 
 use crate::error::Problem;
 use crate::http::remarks::Remarks;
+use crate::http::unread_input::{Effect, Given};
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use queen_core::input;
@@ -14,6 +15,9 @@ use std::fmt;
 
 /// Maximum length of a JSON array in a request, because a two-byte element can need a hundred bytes once it is parsed.
 pub const MAX_ELEMENTS: usize = 100_000;
+
+/// Maximum number of unknown members of a body that are looked at. A request may have millions.
+pub const MAX_MEMBERS: usize = 64;
 
 /// The keys of a request body whose arrays may have at most [`MAX_ELEMENTS`] elements. Arrays inside message payloads
 /// may have any number of elements, because the sidecar does not parse payloads.
@@ -78,15 +82,16 @@ pub fn optional_object<'a, const N: usize>(
 }
 
 /// Reads a JSON object like [`optional_object`], and names its unknown keys to the client. Refuses one that asks for a
-/// dry run.
+/// dry run of a change.
 pub fn lenient_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
+    effect: Effect,
     remarks: &Remarks,
 ) -> Result<[Option<&'a str>; N], Problem> {
     let fields = optional_object(body, names)?;
     for (key, value) in unknown_members(text(body)?, names) {
-        if asks_for_dry_run(&key, value.get().trim_matches('"')) {
+        if !effect.may_ignore(&key, &Given::of_json(value.get()), &[]) {
             return Err(Problem::bad_body("this route has no dry run; nothing was changed"));
         }
         remarks.ignore(&key);
@@ -94,13 +99,8 @@ pub fn lenient_object<'a, const N: usize>(
     Ok(fields)
 }
 
-/// Returns whether a parameter or a member, however it is spelt, asks that nothing be changed.
-pub fn asks_for_dry_run(name: &str, value: &str) -> bool {
-    names::near_miss(name, ["dryRun"]).is_some() && value != "null" && input::flag::read(value) != Ok(false)
-}
-
 /// Reads a JSON object like [`object`], but refuses unknown keys. Clients of Queen MQ may send such keys, so its routes
-/// refuse them only if they delete or seek.
+/// must not use this.
 pub fn strict_object<'a, const N: usize>(
     body: &'a Bytes,
     names: &'static [&'static str; N],
@@ -158,17 +158,21 @@ pub fn bad_payload(error: PayloadError) -> Problem {
 
 /// Returns 400 with a list of the known keys if the body has an unknown key.
 fn check_keys(body: &str, names: &[&str]) -> Result<(), Problem> {
-    let Some((key, _)) = unknown_members(body, names).into_iter().next() else { return Ok(()) };
-    // An unknown key may belong to a payload that was put in the wrong place, so the error does not quote it.
-    let hint = names::near_miss(&key, names.iter().copied()).map(|name| format!("did you mean {name}? "));
-    Err(Problem::bad_body(match names {
-        [] => "the JSON object in the body must be empty for this route".to_owned(),
-        names => format!("the body has an unknown key; {}known are {}", hint.unwrap_or_default(), names.join(", ")),
-    }))
+    unknown_members(body, names).first().map_or(Ok(()), |(key, _)| Err(Problem::bad_body(unknown_key(key, names))))
 }
 
-/// Returns the first members of a JSON object whose keys are not among `names`. A request may have millions.
-fn unknown_members<'a>(body: &'a str, names: &[&str]) -> Vec<(String, &'a RawValue)> {
+/// Describes a key that is not among `names`. It may belong to a payload that was put in the wrong place, so the text
+/// does not quote it.
+pub fn unknown_key(key: &str, names: &[&str]) -> String {
+    let hint = names::near_miss(key, names.iter().copied()).map(|name| format!("did you mean {name}? "));
+    match names {
+        [] => "the JSON object in the body must be empty for this route".to_owned(),
+        names => format!("the body has an unknown key; {}known are {}", hint.unwrap_or_default(), names.join(", ")),
+    }
+}
+
+/// Returns the first [`MAX_MEMBERS`] members of a JSON object whose keys are not among `names`.
+pub fn unknown_members<'a>(body: &'a str, names: &[&str]) -> Vec<(String, &'a RawValue)> {
     serde_json::Deserializer::from_str(body).deserialize_map(UnknownMembers(names)).unwrap_or_default()
 }
 
@@ -182,7 +186,6 @@ impl<'de> Visitor<'de> for UnknownMembers<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        const MAX_MEMBERS: usize = 64;
         let mut unknown = Vec::new();
         while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
             let key = payload::text(key.get()).unwrap_or(key.get().into());

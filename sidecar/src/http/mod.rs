@@ -6,4 +6,5 @@ pub mod ids;
 pub mod json_body;
 pub mod remarks;
 pub mod tenant;
+pub mod unread_input;
 pub mod unreadable_request;

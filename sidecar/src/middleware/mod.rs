@@ -2,5 +2,6 @@
 
 pub mod body;
 pub mod cross_site;
+mod known_input;
 pub mod parameters;
 pub mod request;

@@ -1,75 +1,121 @@
-//! Deals with query parameters that a route does not read. The OpenAPI document says which those are.
-//!
-//! Most routes name them in a header. A route that deletes, discards or seeks refuses them, because a misspelt filter
-//! would widen what it destroys.
+//! Applies [the rule for unread input](crate::http::unread_input) to the query parameters of every route, and to the
+//! body of a route that deletes, discards or seeks. What it does not refuse, it names in a header.
 
+use super::known_input::{self, KnownInput};
 use crate::error::Problem;
-use crate::http::json_body;
+use crate::http::json_body::{self, MAX_MEMBERS};
 use crate::http::remarks::Remarks;
-
+use crate::http::unread_input::{Effect, Given, Obeyed, is_empty_body};
 use axum::extract::{MatchedPath, Query};
-use axum::http::Method;
+use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
 use queen_core::names;
-use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
-/// For each path, as the router writes it, its methods with the names of their query parameters.
-type Known = HashMap<String, Vec<(String, Vec<String>)>>;
-
-static KNOWN: LazyLock<Known> =
-    LazyLock::new(|| known(&serde_json::from_str(queen_openapi::DOCUMENT).unwrap_or_default()));
-
-fn known(document: &Value) -> Known {
-    let in_query = |holder: &Value| -> Vec<String> {
-        let listed = holder["parameters"].as_array().into_iter().flatten();
-        let resolved = listed.map(|parameter| {
-            let target = parameter["$ref"].as_str().and_then(|name| document.pointer(name.trim_start_matches('#')));
-            target.unwrap_or(parameter)
-        });
-        resolved.filter(|p| p["in"] == "query").filter_map(|p| p["name"].as_str().map(str::to_owned)).collect()
-    };
-    let methods = |item: &Value| {
-        let operations = item.as_object().into_iter().flatten();
-        operations.map(|(method, one)| (method.to_uppercase(), [in_query(item), in_query(one)].concat())).collect()
-    };
-    document["paths"].as_object().into_iter().flatten().map(|(path, item)| (path.clone(), methods(item))).collect()
-}
+type Input<'a> = Vec<(String, Given<'a>)>;
 
 pub fn check(request: &Parts, body: &Bytes, remarks: &Remarks) -> Result<(), Problem> {
     let Some(path) = request.extensions.get::<MatchedPath>().map(MatchedPath::as_str) else { return Ok(()) };
-    let is_delete = request.method == Method::DELETE;
-    if request.uri.query().is_none() && !is_delete {
+    let effect = Effect::of(&request.method, path);
+    if request.uri.query().is_none() && effect != Effect::Destroys {
         return Ok(());
     }
-    let methods = KNOWN.get(path).or_else(|| KNOWN.get(&path.replace("{*", "{")));
-    let Some((_, known)) = methods.into_iter().flatten().find(|(method, _)| method == request.method.as_str()) else {
-        return Ok(());
-    };
-    if is_delete {
-        let [] = json_body::strict_optional_object(body, &[])?;
+    let Some(known) = known_input::of_route(&request.method, path) else { return Ok(()) };
+    let parameters = parameters(&request.uri);
+    // Routes read the last value of a parameter.
+    let last: HashMap<&str, &Given<'_>> = parameters.iter().map(|(name, given)| (name.as_str(), given)).collect();
+    let (mut members, mut obeyed) = (Vec::new(), Vec::new());
+    if effect == Effect::Destroys {
+        members = members_of(body)?;
+        obeyed.extend(obeyed_in_url(path, &request.uri, known, &last));
+        obeyed.extend(obeyed_in_body(&members, known));
     }
-    let destroys = is_delete || path.ends_with("/seek") || path.ends_with("/discard");
-    let given: Vec<(String, String)> = Query::try_from_uri(&request.uri).map(|query| query.0).unwrap_or_default();
-    let last: HashMap<&str, &str> = given.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    for (name, value) in &given {
-        if !known.contains(name) {
-            if destroys || (request.method != Method::GET && json_body::asks_for_dry_run(name, value)) {
-                return Err(refuse(&unknown(name, known)));
+
+    for (name, given) in &parameters {
+        if !known.parameters.contains(name) {
+            if !effect.may_ignore(name, given, &obeyed) {
+                return Err(refuse(&unknown(name, &known.parameters)));
             }
             remarks.ignore(name);
-        } else if last.get(name.as_str()) != Some(&value.as_str()) {
-            if destroys {
+        } else if let Given::Text(value) = given
+            && last.get(name.as_str()) != Some(&given)
+        {
+            if !effect.may_ignore(name, given, &obeyed) {
                 return Err(refuse(&format!("the parameter {name} has several values; give one")));
             }
             remarks.ignore_value(name, value);
-        } else if destroys && value.is_empty() && name == "consumerGroup" {
-            return Err(refuse("the parameter consumerGroup is empty; name a group, or leave it out to mean all"));
         }
     }
+    for (key, given) in members.iter().filter(|(key, _)| !known.keys.contains(key)) {
+        if !effect.may_ignore(key, given, &obeyed) {
+            return Err(refuse(&unknown_key(key, known)));
+        }
+        remarks.ignore(key);
+    }
     Ok(())
+}
+
+fn parameters(uri: &Uri) -> Input<'static> {
+    let decoded: Vec<(String, String)> = Query::try_from_uri(uri).map(|query| query.0).unwrap_or_default();
+    let written = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    let given = |value, written: &str| if written.contains('=') { Given::of_text(value) } else { Given::Bare };
+    decoded.into_iter().zip(written).map(|((name, value), written)| (name, given(value, written))).collect()
+}
+
+fn members_of(body: &Bytes) -> Result<Input<'_>, Problem> {
+    let text = json_body::text(body)?;
+    if is_empty_body(text) {
+        return Ok(Vec::new());
+    }
+    let [] = json_body::object(text, &[])?;
+    let members = json_body::unknown_members(text, &[]);
+    // A filter could hide among the members that were not read.
+    if members.len() >= MAX_MEMBERS {
+        return Err(refuse(&format!("the body must have fewer than {MAX_MEMBERS} keys")));
+    }
+    Ok(members.into_iter().map(|(key, value)| (key, Given::of_json(value.get()))).collect())
+}
+
+fn obeyed_in_url<'a>(
+    path: &'a str,
+    uri: &'a Uri,
+    known: &'a KnownInput,
+    last: &HashMap<&str, &'a Given<'a>>,
+) -> Vec<Obeyed<'a>> {
+    // The last part of a route can be a wildcard, which takes the rest of the path.
+    let parts = path.split('/').zip(uri.path().splitn(path.split('/').count(), '/'));
+    let in_path = parts.filter_map(|(part, value)| {
+        let name = part.strip_prefix('{')?.strip_suffix('}')?.trim_start_matches('*');
+        Some(Obeyed { name, value: percent_decode_str(value).decode_utf8_lossy() })
+    });
+    let in_query = known.parameters.iter().filter_map(|name| {
+        let value: &str = match last.get(name.as_str()).copied() {
+            Some(Given::Text(value)) => value,
+            _ => &known.defaults.iter().find(|(parameter, _)| parameter == name)?.1,
+        };
+        Some(Obeyed { name, value: value.into() })
+    });
+    in_path.chain(in_query).collect()
+}
+
+fn obeyed_in_body<'a>(members: &'a Input<'a>, known: &'a KnownInput) -> Vec<Obeyed<'a>> {
+    const FILTERS: [&str; 2] = ["queue", "consumerGroup"];
+    let mut obeyed = Vec::new();
+    for name in &known.keys {
+        let Some((_, Given::Text(value))) = members.iter().rfind(|(key, _)| key == name) else { continue };
+        if name == "filter" {
+            let values = json_body::object(value, &FILTERS).unwrap_or_default();
+            let values = values.map(|value| value.and_then(queen_core::payload::text));
+            let filters = FILTERS.into_iter().zip(values);
+            obeyed.extend(filters.filter_map(|(name, value)| Some(Obeyed { name, value: value? })));
+        } else {
+            obeyed.push(Obeyed { name, value: Cow::Borrowed(value) });
+        }
+    }
+    obeyed
 }
 
 fn unknown(name: &str, known: &[String]) -> String {
@@ -78,6 +124,13 @@ fn unknown(name: &str, known: &[String]) -> String {
         known => format!("known are {}", known.join(", ")),
     };
     format!("unknown parameter {:?}; {allowed}", names::cut(name, 64))
+}
+
+fn unknown_key(key: &str, known: &KnownInput) -> String {
+    if known.keys.is_empty() {
+        return "the body has a key that the URL does not state, and this route reads only the URL".to_owned();
+    }
+    json_body::unknown_key(key, &known.keys.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 fn refuse(problem: &str) -> Problem {

@@ -4,6 +4,7 @@ use super::context::{Context, HandlerResult, ok};
 use crate::database::Statement;
 use crate::error::{CallError, Problem};
 use crate::http::json_body;
+use crate::http::unread_input::{Given, is_surely_slip};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use queen_core::compatibility::Compatibility;
@@ -21,6 +22,8 @@ const OPTIONS: Statement = "SELECT options::text FROM queen.queues WHERE queue =
 const MAX_BYTES: usize = 1 << 20;
 /// Maximum number of unknown options that are compared with the known ones, and listed in the answer.
 const MAX_IGNORED: usize = 100;
+
+type Member = (String, Value);
 
 pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     let text = json_body::text(&body)?;
@@ -48,6 +51,7 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
     for warning in queen_core::input::option_numbers::replace(&mut change.options) {
         context.caller.remarks.warn(&warning);
     }
+    check_slips(&context, &queue, &change, &ignored).await?;
     // Validate the queue options before PostgreSQL does, so that an error response can name the faulty option in the
     // JSON field `invalid`.
     change.apply(&QueueOptions::configured_default(), Compatibility::Current)?;
@@ -63,15 +67,15 @@ pub async fn configure(context: Context, body: Bytes) -> HandlerResult {
         "task": task, "storage": "segments", "options": options,
     });
     if !ignored.is_empty() {
-        ignored.iter().for_each(|name| context.caller.remarks.ignore(name));
-        answer["ignored"] = ignored.into();
+        ignored.iter().for_each(|(name, _)| context.caller.remarks.ignore(name));
+        answer["ignored"] = ignored.into_iter().map(|(name, _)| name).collect();
     }
     Ok(ok(&answer))
 }
 
 /// Reads the queue options from the request's `options` object, or else from the top level of the body. Also returns the
-/// names that have no effect: clients of Queen MQ send options that queen does not have. Refuses a slip for a known one.
-fn options(mut body: Map<String, Value>) -> Result<(Map<String, Value>, Vec<String>), Problem> {
+/// members that have no effect: clients of Queen MQ send options that queen does not have.
+fn options(mut body: Map<String, Value>) -> Result<(Map<String, Value>, Vec<Member>), Problem> {
     const ENVELOPE: [&str; 3] = ["queue", "mode", "options"];
     let nested = body.remove("options");
     body.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
@@ -87,21 +91,53 @@ fn options(mut body: Map<String, Value>) -> Result<(Map<String, Value>, Vec<Stri
             options.entry(name).or_insert(text.into());
         }
     }
-    let is_known = |name: &String| OPTION_NAMES.contains(&name.as_str());
-    let mut ignored: Vec<String> = options.keys().filter(|name| !is_known(name)).cloned().collect();
-    ignored.extend(body.into_iter().filter(|(name, value)| options.get(name) != Some(value)).map(|(name, _)| name));
-    ignored.truncate(MAX_IGNORED);
-    for name in ignored.iter().filter(|name| !is_known(name)) {
-        // Some clients send an option in two spellings.
+    body.retain(|name, value| options.get(name) != Some(&*value));
+    let (options, unknown): (Map<_, _>, Map<_, _>) = options.into_iter().partition(|(name, _)| is_option(name));
+    Ok((options, unknown.into_iter().chain(body).take(MAX_IGNORED).collect()))
+}
+
+fn is_option(name: &str) -> bool {
+    OPTION_NAMES.contains(&name)
+}
+
+/// Refuses a misspelt option if the queue would be left with another value than the client has asked for. Warns of other
+/// names that are near an option.
+async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &[Member]) -> Result<(), Problem> {
+    let mut unchanged: Option<Value> = None;
+    for (name, value) in ignored {
         let meant = names::near_miss(name, OPTION_NAMES.iter().copied().chain(["options"]));
-        if let Some(meant) = meant.filter(|meant| meant != name && !options.contains_key(*meant)) {
-            let name = names::cut(name, 64);
-            let error = format!("unknown option {name:?}; did you mean {meant:?}?");
-            return Err(Problem::bad_request("").with_body(json!({ "error": error, "invalid": name })));
+        // Some clients send an option in two spellings.
+        let Some(meant) = meant.filter(|meant| meant != name && !change.options.contains_key(*meant)) else { continue };
+        if is_option(name) || Given::of_json(&value.to_string()) == Given::Empty {
+            continue;
         }
+        if unchanged.is_none() {
+            unchanged = Some(unchanged_options(context, queue, change.mode).await?);
+        }
+        let differs = |option: &str, value: &Value| unchanged.as_ref().is_some_and(|all| all[option] != *value);
+        let is_lost = match (meant, value.as_object()) {
+            ("options", Some(nested)) => nested.iter().any(|(name, value)| is_option(name) && differs(name, value)),
+            ("options", None) => false,
+            _ => is_surely_slip(name, meant) && differs(meant, value),
+        };
+        let name = names::cut(name, 64);
+        let problem = format!("unknown option {name:?}; did you mean {meant:?}?");
+        if is_lost {
+            return Err(Problem::bad_request("").with_body(json!({ "error": problem, "invalid": name })));
+        }
+        context.caller.remarks.warn(&problem);
     }
-    options.retain(|name, _| is_known(name));
-    Ok((options, ignored))
+    Ok(())
+}
+
+/// Returns the values that the queue's options will have unless the request names them.
+async fn unchanged_options(context: &Context, queue: &str, mode: &str) -> Result<Value, CallError> {
+    let current = match mode {
+        "merge" => context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await?,
+        _ => None,
+    };
+    let options = current.unwrap_or_else(|| QueueOptions::configured_default().to_json());
+    serde_json::from_str(&options).map_err(|_| CallError::Lost)
 }
 
 /// A requested change of queue options, as passed to `queen.configure_json`.

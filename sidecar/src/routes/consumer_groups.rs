@@ -85,7 +85,7 @@ enum Position {
 
 /// Reads the body of a seek request: where to move the consumer group's cursors, if stated, and the dry-run flag.
 fn position(body: &Bytes, remarks: &Remarks) -> Result<(Option<Position>, bool), Problem> {
-    let [end, time, dry_run] = json_body::strict_optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
+    let [end, time, dry_run] = json_body::optional_object(body, &["toEnd", "timestamp", "dryRun"])?;
     let time = json_body::string(time, "timestamp")?.filter(|time| !time.is_empty());
     let is_to_end = json_body::flag(end, "toEnd")?;
     if is_to_end && time.is_some() {

@@ -3,10 +3,11 @@
 use crate::database::{Call, CallKind, Param, Statement};
 use crate::error::{CallError, Problem};
 use crate::http::caller::Caller;
+use crate::http::unread_input::Effect;
 use crate::opaque_json;
 use crate::samples::Sample;
 use crate::state::Shared;
-use axum::extract::{FromRequestParts, Query};
+use axum::extract::{FromRequestParts, MatchedPath, Query};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -24,6 +25,7 @@ pub struct Context {
     pub app: Shared,
     pub caller: Caller,
     pub params: Params,
+    pub effect: Effect,
     /// Maximum age of a cached query result that the client accepts, or `None` if it needs a fresh result.
     max_age: Option<Duration>,
 }
@@ -35,7 +37,8 @@ impl FromRequestParts<Shared> for Context {
         let caller = parts.extensions.get().cloned();
         let caller = caller.ok_or_else(|| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown caller"))?;
         let Query(params) = Query::try_from_uri(&parts.uri).map_err(|error| Problem::bad_request(error.to_string()))?;
-        Ok(Context { app: app.clone(), caller, params, max_age: max_age(parts) })
+        let effect = Effect::of(&parts.method, parts.extensions.get().map_or("", MatchedPath::as_str));
+        Ok(Context { app: app.clone(), caller, params, effect, max_age: max_age(parts) })
     }
 }
 

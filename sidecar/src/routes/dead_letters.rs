@@ -88,7 +88,7 @@ pub async fn events(context: Context) -> HandlerResult {
 
 pub async fn discard(context: Context, body: Bytes) -> HandlerResult {
     let [ids, cause, note, filter, dry_run] =
-        json_body::strict_object(&body, &["ids", "cause", "note", "filter", "dryRun"])?;
+        json_body::object(json_body::text(&body)?, &["ids", "cause", "note", "filter", "dryRun"])?;
     let filter = context.filter(filter).await?;
     let discarding = Discarding {
         ids: context.ids(ids)?,

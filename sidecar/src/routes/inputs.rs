@@ -94,7 +94,7 @@ impl Context {
         body: &'a Bytes,
         names: &'static [&'static str; N],
     ) -> Result<[Option<&'a str>; N], Problem> {
-        json_body::lenient_object(body, names, &self.caller.remarks)
+        json_body::lenient_object(body, names, self.effect, &self.caller.remarks)
     }
 
     /// Names the members of a body that the route does not read, and refuses one that asks for a dry run.
