@@ -12,7 +12,7 @@ use crate::pg::{clock, privilege};
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::options::Interface;
-use queen_core::payload::{Operation, TransactionRequest, parse_transaction};
+use queen_core::payload::{Operation, TransactionRequest, parse_transaction, transaction_warning};
 use queen_core::{id, names};
 use serde_json::json;
 
@@ -37,7 +37,11 @@ pub fn transaction(call: &Call, args: TransactionArguments<'_>) -> Result<Datum>
         Operation::Ack { item, .. } => Some(item),
         Operation::Push(_) => None,
     }))?;
-    Ok(call.value(Value::Jsonb(&respond(request, None, Interface::Sql)?)))
+    let result = respond(request, None, Interface::Sql)?;
+    if let Some(warning) = transaction_warning(args.operations.0, &result) {
+        pgrx::warning!("{warning}");
+    }
+    Ok(call.value(Value::Jsonb(&result)))
 }
 
 arguments! {

@@ -47,6 +47,7 @@ mod schedules;
 mod session_defaults;
 mod settings;
 mod shutdown;
+mod snake_case_ids;
 mod statements;
 mod stored_texts;
 mod tenancy;

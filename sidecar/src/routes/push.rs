@@ -3,13 +3,14 @@
 use super::context::{Context, HandlerResult, json};
 use crate::batching::Push;
 use crate::error::{CallError, Problem};
+use crate::http::caller::Caller;
 use crate::http::json_body;
 use crate::maintenance::BufferedPush;
 use crate::metrics::Operation;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use queen_core::names::{self, NameError};
-use queen_core::payload::{PushItem, parse_http_items};
+use queen_core::payload::{PushItem, duplicate_warning, parse_http_items};
 use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -30,8 +31,8 @@ struct Pushed<'a> {
 
 pub async fn push(context: Context, body: Bytes) -> HandlerResult {
     let [items] = json_body::object(json_body::text(&body)?, &["items"])?;
-    let items = items.ok_or_else(|| Problem::bad_body("items is missing"))?;
-    let items = parse_http_items(items).map_err(json_body::bad_payload)?;
+    let list = items.ok_or_else(|| Problem::bad_body("items is missing"))?;
+    let items = parse_http_items(list).map_err(json_body::bad_payload)?;
     items.iter().enumerate().try_for_each(|(n, item)| check(item).map_err(|error| bad_name(n, &error)))?;
     let Context { app, caller, .. } = &context;
     let counts = app.metrics.of(Operation::Push);
@@ -41,7 +42,7 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
         return Ok(json(StatusCode::CREATED, "[]"));
     }
     if app.maintenance.must_buffer().await {
-        return buffer(&context, items).await;
+        return buffer(&context, list, items).await;
     }
     let pushed = app.pushes.submit(Push::request(caller, &items)).await?;
     app.metrics.pushed(caller.tenant, items.iter().map(|item| &*item.queue));
@@ -54,7 +55,16 @@ pub async fn push(context: Context, body: Bytes) -> HandlerResult {
         status: if pushed.duplicate { "duplicate" } else { "queued" },
         offset: Some(pushed.offset),
     });
-    respond(StatusCode::CREATED, &results.collect::<Vec<_>>())
+    created(caller, list, &results.collect::<Vec<_>>())
+}
+
+/// Responds to a push of the JSON array `list`.
+fn created(caller: &Caller, list: &str, results: &[Pushed<'_>]) -> HandlerResult {
+    let duplicates = results.iter().filter(|pushed| pushed.status == "duplicate").map(|pushed| pushed.transaction_id);
+    if let Some(warning) = duplicate_warning(list, duplicates) {
+        caller.remarks.warn(warning);
+    }
+    respond(StatusCode::CREATED, results)
 }
 
 fn check(item: &PushItem<'_>) -> Result<(), NameError> {
@@ -80,7 +90,7 @@ fn respond(status: StatusCode, results: &[Pushed<'_>]) -> HandlerResult {
 /// Buffers pushed messages on disk while the sidecar is in maintenance mode. Gives each message a deduplication key
 /// (`transaction_id`), so
 /// that the database stores it only once, even if the sidecar sends it twice.
-async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'_>>) -> HandlerResult {
+async fn buffer(Context { app, caller, .. }: &Context, list: &str, mut items: Vec<PushItem<'_>>) -> HandlerResult {
     let ids: Vec<String> = items.iter().map(|_| Uuid::now_v7().to_string()).collect();
     for (item, id) in items.iter_mut().zip(&ids) {
         item.transaction_id.get_or_insert_with(|| Cow::Owned(id.clone()));
@@ -91,7 +101,7 @@ async fn buffer(Context { app, caller, .. }: &Context, mut items: Vec<PushItem<'
         return respond(StatusCode::INTERNAL_SERVER_ERROR, &buffered(&items, &ids, "failed"));
     }
     app.metrics.pushed(caller.tenant, items.iter().map(|item| &*item.queue));
-    respond(StatusCode::CREATED, &buffered(&items, &ids, "buffered"))
+    created(caller, list, &buffered(&items, &ids, "buffered"))
 }
 
 /// Builds the response to a push that was buffered on disk. Buffered messages get provisional ids, because PostgreSQL

@@ -7,7 +7,7 @@ use crate::error::{CallError, Problem};
 use crate::http::json_body;
 use axum::http::StatusCode;
 use bytes::Bytes;
-use queen_core::payload::{Operation, parse_transaction};
+use queen_core::payload::{Operation, parse_transaction, transaction_warning};
 use uuid::Uuid;
 
 const TRANSACTION: Statement = "SELECT queen.transaction_json($1, $2)";
@@ -20,6 +20,9 @@ pub async fn transaction(context: Context, body: Bytes) -> HandlerResult {
         Ok(result) => {
             context.app.metrics.transacted(context.caller.tenant);
             review(&context, text);
+            if let Some(warning) = transaction_warning(text, &result) {
+                context.caller.remarks.warn(warning);
+            }
             Ok(json(StatusCode::OK, result))
         }
         Err(error @ (CallError::Refused { .. } | CallError::WrongVersion(_))) => {

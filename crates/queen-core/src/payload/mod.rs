@@ -9,6 +9,7 @@ mod items;
 mod operations;
 mod raw;
 mod requests;
+mod snake_case_ids;
 mod timers;
 
 pub use acks::{AckItem, parse_acks};
@@ -18,6 +19,7 @@ pub use items::{parse_http_items, parse_items_with_options, parse_items_with_pro
 pub use operations::{Operation, TransactionRequest, parse_transaction};
 pub use raw::{not_null, read_object, text};
 pub use requests::{AckRequest, parse_ack_requests};
+pub use snake_case_ids::{duplicate_warning, transaction_warning};
 pub use timers::{MAX_TIMER_OPERATIONS, MAX_TIMER_PAYLOAD_BYTES, TimerMessage, TimerOperation, parse_timers};
 
 use crate::error::{ErrorKind, into_error};
