@@ -24,5 +24,6 @@ SELECT '{"messages" : ['
            'errorMessage', d.error,
            'retryCount', d.retry_count,
            'producerSub', NULL,
+           'storedEncrypted', d.stored_encrypted,
            'createdAt', to_char(d.failed_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
            'failedAt', to_char(d.failed_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')) AS json) i

@@ -6,7 +6,7 @@ WITH dead AS MATERIALIZED (
       FROM queen.dlq(max_rows => 1000, partition_id => $1::uuid, transaction_id => $2::text, max_payload_bytes => 0) d),
 live AS MATERIALIZED (
     SELECT m.queue, m.partition, m."offset", m.message_id, m.transaction_id, m.payload_text, m.trace_id, m.producer,
-           m.created_at, m.status, m.is_encrypted
+           m.created_at, m.status, m.is_encrypted, m.stored_encrypted
       FROM queen.message($1::uuid, $2::text, jsonb_payload => false, redacted => $3::bool) m
      WHERE m.message_id IS NOT NULL),
 found AS MATERIALIZED (
@@ -16,7 +16,7 @@ found AS MATERIALIZED (
                           WHERE d."offset" = l."offset" ORDER BY d.failed_at DESC, d.id DESC LIMIT 1) d ON true
     UNION ALL
     (SELECT d.queue, d.partition, d."offset", d.message_id, d.transaction_id, d.payload_text, d.trace_id, d.producer,
-            d.enqueued_at, 'dead_letter', d.is_encrypted, d.error, d.retry_count
+            d.enqueued_at, 'dead_letter', d.is_encrypted, d.stored_encrypted, d.error, d.retry_count
        FROM queen.dlq(max_rows => 1, partition_id => $1::uuid, transaction_id => $2::text, jsonb_payload => false,
                       redacted => $3::bool) d
       WHERE NOT EXISTS (SELECT FROM live))),
@@ -44,6 +44,7 @@ SELECT left(json_build_object(
            'partitionId', $1::uuid,
            'partition', f.partition,
            'isEncrypted', f.is_encrypted,
+           'storedEncrypted', f.stored_encrypted,
            'queue', f.queue,
            'queuePath', f.queue || '/' || f.partition,
            'namespace', coalesce(nullif(q.namespace, ''),

@@ -81,6 +81,7 @@ item AS (
                'segment', json_build_object('seq', p.segment_offset, 'frameIdx', p."offset" - p.segment_offset),
                'createdAt', to_char(p.created_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
                'leaseExpiresAt', to_char(b.lease_expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"'),
+               'storedEncrypted', p.stored_encrypted,
                'isEncrypted', p.is_encrypted)::text, -1) || CASE WHEN $14::int IS NULL THEN ', "data" : ' || d.data || ', "payload" : ' || d.data
                     ELSE ', "payloadText" : ' || coalesce(to_json(p.payload_text)::text, 'null') END || '}' AS json
       FROM page p

@@ -1,1 +1,11 @@
 ALTER TABLE queen.maintenance_progress ADD deleting bigint NOT NULL DEFAULT 0;
+
+-- CASCADE extends users' tables that were created OF these types.
+ALTER TYPE queen.dead_letter ADD ATTRIBUTE stored_encrypted boolean CASCADE;
+ALTER TYPE queen.stored_message ADD ATTRIBUTE stored_encrypted boolean CASCADE;
+-- PostgreSQL has expanded the * in the bodies of these functions when they were created.
+FOR item IN SELECT p.oid::regprocedure AS signature, p.prorettype::regtype AS result FROM pg_proc p
+             WHERE p.prosqlbody IS NOT NULL AND p.prorettype = ANY ('{queen.dead_letter, queen.stored_message}'::regtype[]) LOOP
+    RAISE WARNING 'function % returns the type %, which has new columns', item.signature, item.result
+          USING HINT = 'Run its CREATE OR REPLACE FUNCTION again, or it may return too few columns.';
+END LOOP;

@@ -126,6 +126,7 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         hops: i32,
         job: Option<&'a str>,
         traceback: Option<&'a str>,
+        stored_encrypted: bool,
     }
     let json = RecordJson {
         id: id::format(record.id),
@@ -161,6 +162,7 @@ fn as_json(record: &Record, payload: &VisiblePayload<'_>, max_chars: Option<usiz
         hops: record.hops,
         job: record.job.as_deref(),
         traceback: record.traceback.as_deref(),
+        stored_encrypted: record.is_encrypted,
     };
     // Serializing the dead letter cannot fail, because all its fields are texts, numbers, booleans or valid JSON.
     serde_json::to_string(&json).unwrap_or_default()

@@ -113,7 +113,7 @@ fn columns<'v>(
     content: &'v Content<'_>,
     payload: [Value<'v>; 2],
     cursor: &'v str,
-) -> [Value<'v>; 18] {
+) -> [Value<'v>; 19] {
     let StoredMessage { partition, segment, frame, .. } = message;
     let [payload, payload_text] = payload;
     [
@@ -135,6 +135,7 @@ fn columns<'v>(
         Value::Int8(content.payload_bytes as i64),
         Value::Bool(content.is_redacted),
         Value::Text(cursor),
+        Value::Bool(frame.encrypted),
     ]
 }
 

@@ -74,6 +74,7 @@ pub fn timer(call: &Call, args: TimerArguments<'_>) -> Result<Datum> {
         Value::Int8(content.payload_bytes as i64),
         Value::Bool(content.is_redacted),
         Value::Null,
+        Value::Bool(timer.is_encrypted),
     ]))
 }
 

@@ -133,7 +133,7 @@ impl Record {
         headers: Option<&'a str>,
         sealed: bool,
         cursor: &'a str,
-    ) -> [Value<'a>; 33] {
+    ) -> [Value<'a>; 34] {
         [
             Value::Uuid(self.id),
             Value::Text(&self.queue),
@@ -168,6 +168,7 @@ impl Record {
             Value::Text(cursor),
             Value::opt_text(self.job.as_deref()),
             Value::opt_text(self.traceback.as_deref()),
+            Value::Bool(self.is_encrypted),
         ]
     }
 }

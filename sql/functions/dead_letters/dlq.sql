@@ -15,6 +15,7 @@
 --   ids                Return only the dead letters with these ids.
 --   redacted           If true, redact encrypted payloads even if the caller may read them.
 -- Result: The dead letters. A payload that cannot be decrypted is returned as stored, and is_encrypted is then true.
+--         stored_encrypted is also true for a payload that was decrypted.
 -- Errors: 22023 (max_rows, skip or max_payload_bytes is negative).
 -- Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
