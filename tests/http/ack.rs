@@ -149,6 +149,21 @@ async fn completed_ack_without_a_lease_id_settles_leased_messages() {
 }
 
 #[tokio::test]
+async fn a_completion_behind_a_failure_settles_nothing() {
+    let http = shared_sidecar();
+    let failure = [(5, "failed"), (9, "completed")];
+    for (statuses, first_repeated) in [(&failure[..], 0), (&[(4, "completed"), failure[0], failure[1]][..], 5)] {
+        let queue = unique_queue();
+        http.configure(&queue, &json!({"retryDelay": 0})).await;
+        http.push(&queue, &(0..10).map(Value::from).collect::<Vec<_>>()).await;
+        let popped = http.pop(&queue, "").await;
+        http.ack_all(&statuses.iter().map(|&(n, status)| (&popped[n], status)).collect::<Vec<_>>()).await;
+        let repeated: Vec<Value> = http.pop(&queue, "").await.iter().map(|message| message["data"].clone()).collect();
+        assert_eq!(repeated, (first_repeated..10).collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test]
 async fn dlq_and_dropped_flags_are_set_only_for_the_affected_message() {
     let http = shared_sidecar();
     let (_, messages) = push_and_pop(http, 3, "").await;

@@ -155,6 +155,29 @@ async fn replay_plans_of_every_tenant_are_run() {
 }
 
 #[tokio::test]
+async fn other_tenants_cannot_list_replay_or_delete_a_dead_letter() {
+    let http = start_with_tenants().await;
+    let of_a = async |method, path: &str, body| request_as(&http, TENANT_A, method, path, body).await.expect(200);
+    let of_b = async |method, path: &str| request_as(&http, TENANT_B, method, path, None).await;
+    push(&http, TENANT_A, json!(1)).await;
+    let mut ack = pop(&http, TENANT_A).await[0].clone();
+    ack["status"] = json!("dlq");
+    of_a(Method::POST, "/api/v1/ack", Some(ack)).await;
+    let listed = of_a(Method::GET, "/api/v1/dlq", None).await;
+    let [id, partition, transaction] =
+        ["id", "partitionId", "transactionId"].map(|key| listed["messages"][0][key].as_str().unwrap());
+
+    let address = format!("/api/v1/messages/{partition}/{transaction}");
+    of_b(Method::GET, &address).await.expect(404);
+    of_b(Method::DELETE, &address).await.expect(404);
+    of_b(Method::POST, &format!("{address}/retry")).await.expect(404);
+    assert_eq!(of_b(Method::POST, &format!("/api/v1/dlq/{id}/replay")).await.expect(404)["result"], "gone");
+    assert_eq!(of_b(Method::GET, "/api/v1/dlq").await.expect(200)["total"], 0);
+    assert_eq!(of_b(Method::DELETE, "/api/v1/dlq?queue=q").await.expect(200)["deleted"], 0);
+    assert_eq!(of_a(Method::GET, "/api/v1/dlq", None).await, listed);
+}
+
+#[tokio::test]
 async fn tenant_header_is_ignored_without_its_setting() {
     let (http, q) = (shared_sidecar(), unique_queue());
     http.push(&q, &[json!(1)]).await;

@@ -60,6 +60,20 @@ async fn a_replayed_job_has_all_its_attempts_again() {
 }
 
 #[tokio::test]
+async fn the_copy_of_a_dead_letter_can_be_enqueued_as_a_new_job() {
+    let db = Database::new().await;
+    fail_one(&db, Worker::new()).await;
+    let copy = db.session.one("SELECT payload -> 'payload' FROM queen.pop('tasks.dead')").await;
+    enqueue(&db.pool, &serde_json::from_str::<Task>(&copy).unwrap()).await.unwrap();
+    let log = Log::default();
+    let worker = Running::start(Worker::new().state(log.clone()).handle(log_job), db.pool.clone());
+    wait_for("the new job", async || log.len() > 0).await;
+    worker.stop().await;
+    assert_eq!(log.sorted(), [(1, 1)]);
+    assert_eq!(db.session.number("SELECT count(DISTINCT message_id) FROM queen.messages('tasks')").await, 2);
+}
+
+#[tokio::test]
 async fn the_function_for_dead_letters_is_called_again_after_a_crash() {
     let db = Database::new().await;
     enqueue(&db.pool, &Task { n: 1 }).await.unwrap();
