@@ -256,7 +256,8 @@ CREATE TYPE queen.dead_letter AS (
     hops            int,
     page_cursor     text,
     job             text,
-    traceback       text
+    traceback       text,
+    stored_encrypted boolean
 );
 COMMENT ON TYPE queen.dead_letter IS 'A dead letter: the copy of a message that a consumer group could not process. It does not depend on retention.';
 COMMENT ON COLUMN queen.dead_letter.id IS 'Id of the dead letter. Pass it to dlq_move_v1 and dlq_delete_row.';
@@ -278,7 +279,7 @@ COMMENT ON COLUMN queen.dead_letter.retry_count IS 'Number of counted failures b
 COMMENT ON COLUMN queen.dead_letter.enqueued_at IS 'When the message was stored in its queue.';
 COMMENT ON COLUMN queen.dead_letter.first_failed_at IS 'When the message first failed, as far as known.';
 COMMENT ON COLUMN queen.dead_letter.failed_at IS 'When the message became a dead letter.';
-COMMENT ON COLUMN queen.dead_letter.is_encrypted IS 'Whether the payload is stored encrypted.';
+COMMENT ON COLUMN queen.dead_letter.is_encrypted IS 'Whether the payload is returned encrypted, because no key decrypts it. False for a decrypted payload.';
 COMMENT ON COLUMN queen.dead_letter.failure_class IS 'transient, permanent, poison, malformed, expired, policy or unknown. From the consumer, the reason or the queue option deadLetterRules, in this order.';
 COMMENT ON COLUMN queen.dead_letter.error_code IS 'A stable code for the failure, from the same source as the class. Empty if there is none.';
 COMMENT ON COLUMN queen.dead_letter.fingerprint IS 'Hash of the code and the error text without numbers, ids and quoted text. Equal failures have equal fingerprints.';
@@ -292,6 +293,7 @@ COMMENT ON COLUMN queen.dead_letter.hops IS 'How often the message had been repl
 COMMENT ON COLUMN queen.dead_letter.page_cursor IS 'Position of this record. Pass it to dlq_list as after to get the next page.';
 COMMENT ON COLUMN queen.dead_letter.job IS 'The name of the job, if the consumer has reported one.';
 COMMENT ON COLUMN queen.dead_letter.traceback IS 'The last 16 KiB of the traceback, masked, if the consumer has reported one.';
+COMMENT ON COLUMN queen.dead_letter.stored_encrypted IS 'Whether the payload is stored encrypted.';
 
 CREATE TYPE queen.dlq_stat AS (
     queue                text,
@@ -399,7 +401,8 @@ CREATE TYPE queen.stored_message AS (
     segment_offset bigint,
     payload_bytes  bigint,
     is_redacted    boolean,
-    page_cursor    text
+    page_cursor    text,
+    stored_encrypted boolean
 );
 COMMENT ON TYPE queen.stored_message IS 'A stored message, read without consuming it.';
 COMMENT ON COLUMN queen.stored_message.queue IS 'Queue name.';
@@ -415,11 +418,12 @@ COMMENT ON COLUMN queen.stored_message.trace_id IS 'The trace id from the produc
 COMMENT ON COLUMN queen.stored_message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.stored_message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
 COMMENT ON COLUMN queen.stored_message.status IS 'pending, processing, completed or dead_letter.';
-COMMENT ON COLUMN queen.stored_message.is_encrypted IS 'Whether the payload is stored encrypted.';
+COMMENT ON COLUMN queen.stored_message.is_encrypted IS 'Whether the payload is returned encrypted, because no key decrypts it. False for a decrypted payload.';
 COMMENT ON COLUMN queen.stored_message.segment_offset IS 'Offset of the first message that was stored together with this one.';
 COMMENT ON COLUMN queen.stored_message.payload_bytes IS 'Length of payload_text in bytes, even if payload_text is NULL because the payloads would be too long together.';
 COMMENT ON COLUMN queen.stored_message.is_redacted IS 'Whether values of the payload and headers are replaced by "[REDACTED]".';
 COMMENT ON COLUMN queen.stored_message.page_cursor IS 'Position of this message. Pass it to messages or search_messages as after to get the messages after this one.';
+COMMENT ON COLUMN queen.stored_message.stored_encrypted IS 'Whether the payload is stored encrypted.';
 
 CREATE TYPE queen.job_entry AS (
     state            text,
@@ -1492,7 +1496,7 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 -- Arguments:
 --   items  A JSON array of objects {queue, partition, payload, transactionId, traceId, headers}. queue and payload are
 --          required. Other keys are ignored, those of push_items with a warning. If jsonb refuses the headers, pop returns
---          NULL for them.
+--          NULL for them. transaction_id stands in for a missing transactionId, with a warning if it makes a duplicate.
 -- Result: One row for each item, in order, with partition_id and offset. For a duplicate, the row contains the
 --         partition and offset of the stored message.
 -- Errors: QN001 (invalid name); QN002 (payload is missing, or headers are not an object); QN003 (payload larger than
@@ -3457,6 +3461,7 @@ REVOKE ALL ON FUNCTION queen.actor() FROM PUBLIC;
 --   ids                Return only the dead letters with these ids.
 --   redacted           If true, redact encrypted payloads even if the caller may read them.
 -- Result: The dead letters. A payload that cannot be decrypted is returned as stored, and is_encrypted is then true.
+--         stored_encrypted is also true for a payload that was decrypted.
 -- Errors: 22023 (max_rows, skip or max_payload_bytes is negative).
 -- Example: SELECT queue, consumer_group, transaction_id, error, retry_count, payload FROM queen.dlq('orders');
 -- Tables: queen.dlq_tally (read; its rows are merged if there are many); queen.dead_letter_record (read).
