@@ -28,6 +28,7 @@ pub mod browser;
 pub mod compare;
 pub mod contract;
 mod engine;
+pub mod libraries;
 pub mod pgbouncer;
 pub mod relay;
 pub mod releases;

@@ -1,0 +1,108 @@
+//! Programs that were written for the job libraries of a release work with today's libraries, and the libraries of that
+//! release work with today's extension. `programs/` has the programs that the next release freezes.
+//!
+//! A program gets a new database in `DATABASE_URL`, checks its own results, and has one argument:
+//!
+//! - `check` uses what the library offers.
+//! - `enqueue` leaves jobs of all kinds, and `work` runs them.
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use queen_tests::libraries::{CURRENT, Program};
+use queen_tests::shared_cluster;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+const TESTS: &str = env!("CARGO_MANIFEST_DIR");
+
+/// The folder and the main file of each program. The slowest come first.
+const LANGUAGES: [(&str, &str); 3] = [("rust", "main.rs"), ("python", "main.py"), ("typescript", "main.ts")];
+
+/// Returns the releases that must have frozen programs.
+fn releases() -> Vec<&'static str> {
+    let files = include_str!("../../released.sha256").lines().filter_map(|line| line.split_once("/queen--"));
+    let versions = files.map(|(_, file)| file.trim_end_matches(".sql"));
+    let versions: Vec<_> = versions.filter(|version| !["0.0.1", "0.1.0"].contains(version)).collect();
+    assert!(!versions.is_empty());
+    versions
+}
+
+fn unpack_program(release: &str, language: &str) -> Result<PathBuf, Failed> {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("library-programs").join(release);
+    let _ = std::fs::remove_dir_all(folder.join(language));
+    std::fs::create_dir_all(&folder)?;
+    let archive = format!("{TESTS}/releases/{release}/library-programs.tar.gz");
+    if !Command::new("tar").args(["-xzf", &archive, language]).current_dir(&folder).status()?.success() {
+        return Err(format!("cannot unpack {archive}, which tests/upgrade/freeze-libraries.sh writes").into());
+    }
+    Ok(folder.join(language))
+}
+
+/// A program with the library of one release.
+struct Build {
+    program: Program,
+    language: &'static str,
+    version: &'static str,
+}
+
+impl Build {
+    fn new(source: &Path, language: &'static str, release: &'static str) -> Self {
+        let version = if release == CURRENT { env!("CARGO_PKG_VERSION") } else { release };
+        Self { program: Program::build(source, release), language, version }
+    }
+
+    fn run(&self, argument: &str, database: &str) -> Result<(), Failed> {
+        let cluster = shared_cluster();
+        let (host, port) = (cluster.socket_dir().display(), cluster.port());
+        let url = format!("postgresql:///{database}?user=postgres&host={host}&port={port}");
+        let output = self.program.command().arg(argument).env("DATABASE_URL", url).output()?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        Err(format!("`{argument}` has failed with the library of {}:\n{stdout}{stderr}", self.version).into())
+    }
+
+    fn check(&self) -> Result<(), Failed> {
+        let database = shared_cluster().fresh_database_blocking();
+        self.run("check", &database)?;
+        // A program that finds another library, or runs nothing, must not pass.
+        let used = shared_cluster().psql(&database, "SELECT DISTINCT library FROM queen.workers");
+        assert_eq!(used, format!("{} {}", self.language, self.version));
+        Ok(())
+    }
+
+    fn enqueue_for(&self, worker: &Self) -> Result<(), Failed> {
+        let database = shared_cluster().fresh_database_blocking();
+        self.run("enqueue", &database)?;
+        worker.run("work", &database)
+    }
+}
+
+fn frozen_program_works(release: &'static str, language: &'static str, main: &str) -> Result<(), Failed> {
+    let source = unpack_program(release, language)?.join(main);
+    let new = Build::new(&source, language, CURRENT);
+    new.check()?;
+    let old = Build::new(&source, language, release);
+    old.check()?;
+    old.enqueue_for(&new)?;
+    new.enqueue_for(&old)
+}
+
+fn next_program_works(language: &'static str, main: &str) -> Result<(), Failed> {
+    let build = Build::new(&Path::new(TESTS).join("libraries/programs").join(language).join(main), language, CURRENT);
+    build.check()?;
+    build.enqueue_for(&build)
+}
+
+fn main() -> ExitCode {
+    let mut trials = Vec::new();
+    for (language, main) in LANGUAGES {
+        for release in releases() {
+            let name = format!("{language}::the_program_of_{release}_works_with_its_library_and_with_ours");
+            trials.push(Trial::test(name, move || frozen_program_works(release, language, main)));
+        }
+        let name = format!("{language}::the_program_for_the_next_release_works");
+        trials.push(Trial::test(name, move || next_program_works(language, main)));
+    }
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+}

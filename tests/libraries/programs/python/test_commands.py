@@ -1,0 +1,88 @@
+import asyncio
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+from datetime import date, timedelta
+
+import django
+from command_jobs import flagged, show
+from queen_jobs import job_state
+from queen_jobs.testing import capture
+from support import HOUR, URL, WEEK, column, db, dead_letters, options, settled, until
+
+
+@contextmanager
+def started(*arguments):
+    """Run Python until the end of the block. The list then has what its jobs have printed."""
+    printed = []
+    with subprocess.Popen([sys.executable, "-u", *arguments], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield printed
+            process.terminate()
+            printed += [line[4:] for line in process.communicate(timeout=120)[0].splitlines() if line[:4] == "ran "]
+        finally:
+            process.kill()
+    assert process.returncode == 0
+
+
+async def test_the_command_converts_and_keeps_jobs_for_a_week_and_a_program_does_not_convert():
+    for program, argument in [
+        (["-m", "queen_jobs", "command_jobs:show"], "datetime.date(2030, 1, 2)"),
+        (["command_jobs.py"], "'2030-01-02'"),
+    ]:
+        show.enqueue(db, date(2030, 1, 2))
+        with started(*program) as printed:
+            await settled("command")
+        assert printed == [f"{argument} __QUEUE_MODE__"]
+    assert options("command", "completedRetentionSeconds", "deadLetterTo") == [WEEK, ""]
+
+
+async def test_the_flags_of_the_command():
+    flags = (
+        "--concurrency 3 --queue flags --group g --ordered --lease 600 --grace 20 --unknown-jobs-wait 60 --no-convert"
+    )
+    flags += " --keep-finished 3600 --dead-suffix .failed --log-level warning"
+    command = ["-m", "queen_jobs", "--database", URL, *flags.split()]
+    subprocess.run([sys.executable, *command, "command_jobs", "--reload", "--declare"], check=True)
+    assert options("flags", "completedRetentionSeconds", "deadLetterTo") == [HOUR, "flags.failed"]
+    job_id = flagged.enqueue(db, date(2030, 1, 2))
+    with started(*command, "command_jobs:flagged") as printed:
+        await until(lambda: job_state(db, "flags", job_id, group="g") == "done")
+    assert printed == ["'2030-01-02' g"]
+    assert column("SELECT concurrency FROM queen.workers WHERE consumer_group = 'g'") == [3]
+
+
+def test_djangos_tasks():
+    os.environ["DJANGO_SETTINGS_MODULE"] = "shop_settings"
+    django.setup()
+    from django.core.management import call_command
+    from django.db import connection, transaction
+    from django.utils import timezone
+    from shop_tasks import fail, plain, report
+
+    call_command("migrate", verbosity=0)
+    call_command("queen_worker", "--declare", "--reload", "--keep-finished=3600")
+    assert options("default", "rateLimit", "ratePeriodSeconds", "completedRetentionSeconds") == [1000, 2, HOUR]
+    with capture() as jobs:
+        report.enqueue("captured")
+        assert jobs.run() == 1
+    with transaction.atomic():
+        report.enqueue("undone")
+        transaction.set_rollback(True)
+    later = report.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+    assert job_state(connection, "default", later.id) == "scheduled"
+    report.enqueue("low")
+    report.using(priority=0).enqueue("normal")
+    report.using(priority=1).enqueue("urgent", pages=2)
+    plain.enqueue(connection)
+    flags = "shop_tasks --backend default --queue first --queue default --concurrency 1 --lease 600 --grace 20"
+    with started("-m", "django", "queen_worker", *flags.split()) as printed:
+        asyncio.run(settled("default"))
+        for name in ("shop_tasks.report", "long"):
+            db.execute("SELECT queen.run_schedule('default', %s)", [name])
+            asyncio.run(settled("default"))
+        fail.enqueue(date(2030, 1, 2))
+        asyncio.run(settled("first"))
+    assert printed == ["job", "urgent 2", "normal 1", "low 1", "plain 1", "long 9", "attempt 1 2030", "attempt 2 2030"]
+    assert dead_letters("first") == ["retries_exhausted"]
