@@ -2,7 +2,8 @@
 
 use crate::support::{Database, Log, Process, Running, Task, log_job, wait_for};
 use queen_jobs::{JobError, Worker, enqueue};
-use std::process::Command;
+use queen_tests::libraries::Program;
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -91,20 +92,18 @@ async fn a_schedule_needs_only_the_role_of_producers_and_holds_up_no_job() {
     running.stop().await;
 }
 
-/// Builds the old release, and waits for three full minutes, so it runs only with `QUEEN_LONG=1`.
+/// Waits for three full minutes, so it runs only with `QUEEN_LONG=1`.
 #[tokio::test]
 async fn a_worker_of_release_0_1_0_and_a_new_one_enqueue_one_job_each_minute() {
     if std::env::var("QUEEN_LONG").as_deref() != Ok("1") {
         return;
     }
-    let tests = env!("CARGO_MANIFEST_DIR");
-    assert!(Command::new(format!("{tests}/jobs/old_worker/build.sh")).status().unwrap().success());
+    let program = Program::build(&Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/old_worker.rs"), "0.1.0");
     let (db, cluster) = (database().await, queen_tests::shared_cluster());
     let name = db.session.one("SELECT current_database()").await;
     let url =
         format!("postgres:///{name}?user=postgres&host={}&port={}", cluster.socket_dir().display(), cluster.port());
-    let program = format!("{tests}/../target/old-worker/target/debug/old-worker");
-    let mut old = Process(Command::new(program).arg(url).spawn().unwrap());
+    let mut old = Process(program.command().arg(url).spawn().unwrap());
     db.session.wait_for("SELECT count(*) = 2 FROM queen.timers").await;
     let new = Worker::new().state(Log::default()).handle(log_job).cron("each minute", "* * * * *", || Task { n: 1 });
     let new = Running::start(new, db.pool.clone());

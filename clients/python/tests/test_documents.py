@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[3]
 README = "clients/python/README.md"
 
 
-def examples(page: str) -> list[str]:
+def examples(page: str | Path) -> list[str]:
     """Return the Python code blocks of a page."""
     return re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 

@@ -1,28 +1,27 @@
 """Programs for version 0.1.0 run unchanged, and so do the jobs that it has stored.
 
-The archive is frozen: git archive --format=zip 0ef34649:clients/python README.md src
+The layer libraries tests the later releases.
 """
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
-from zipfile import ZipFile
 
 import psycopg
+import pytest
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Worker, current_job, job
-from test_documents import check_functions, check_program
+from test_documents import check_functions, check_program, examples
 
-ARCHIVE = Path(__file__).with_name("release-0.1.0.zip")
+ARCHIVE = Path(__file__).parents[3] / "tests/releases/0.1.0/libraries.tar.gz"
 
 OLD_PROGRAM = """
 import asyncio, sys, psycopg, queen_jobs
 from queen_jobs import Fatal, Worker, current_job, job
 
-assert ".zip" in queen_jobs.__file__
+assert not hasattr(queen_jobs, "job_state")
 _, url, queue = sys.argv
 database = psycopg.connect(url, autocommit=True)
 
@@ -43,21 +42,24 @@ book.with_options(after=3600, unique="u").enqueue(database, 4)
 """
 
 
-def old_examples() -> list[str]:
-    with ZipFile(ARCHIVE) as archive:
-        return re.findall(r"^```python\n(.*?)^```$", archive.read("README.md").decode(), re.DOTALL | re.MULTILINE)
+@pytest.fixture
+def old_package(tmp_path: Path) -> Path:
+    subprocess.run(["tar", "-xzf", ARCHIVE, "-C", tmp_path], check=True)
+    return tmp_path / "clients/python"
 
 
-def test_the_old_example_program_runs() -> None:
-    check_program(old_examples()[0], ["Hello, Ada!", "Hello, Grace!"])
+def test_the_old_example_program_runs(old_package: Path) -> None:
+    check_program(examples(old_package / "README.md")[0], ["Hello, Ada!", "Hello, Grace!"])
 
 
-async def test_the_old_example_functions_run(database: psycopg.Connection) -> None:
-    await check_functions(database, old_examples())
+async def test_the_old_example_functions_run(database: psycopg.Connection, old_package: Path) -> None:
+    await check_functions(database, examples(old_package / "README.md"))
 
 
-async def test_what_the_old_library_has_stored_still_counts(database: psycopg.Connection, queue: str) -> None:
-    run_old_program(queue)
+async def test_what_the_old_library_has_stored_still_counts(
+    database: psycopg.Connection, queue: str, old_package: Path
+) -> None:
+    run_old_program(old_package, queue)
     seen = {}
 
     @job(queue)
@@ -75,6 +77,6 @@ async def test_what_the_old_library_has_stored_still_counts(database: psycopg.Co
     assert value(database, "SELECT count(*) FROM queen.timers WHERE queue = %s", queue) == 0
 
 
-def run_old_program(queue: str) -> None:
-    environment = {**os.environ, "PYTHONPATH": f"{ARCHIVE}/src"}
+def run_old_program(old_package: Path, queue: str) -> None:
+    environment = {**os.environ, "PYTHONPATH": f"{old_package}/src"}
     subprocess.run([sys.executable, "-c", OLD_PROGRAM, URL, queue], env=environment, check=True, timeout=120)
