@@ -1834,7 +1834,8 @@ REVOKE ALL ON FUNCTION queen.ack(uuid, text, text, text, uuid, text, text, inter
 -- Acknowledges several messages, given as a JSON array of {transactionId, partitionId, status, leaseId, error, reason, delay, job, traceback}.
 --
 -- The acknowledgments of one partition and lease are applied together. If a message of an ordered partition has failed,
--- the failed message and all later ones are delivered again, even if the call completes some of them. See queen.ack.
+-- the failed message and all later ones are delivered again, even if the call completes some of them. Such a completion
+-- settles no earlier message either, so also acknowledge the message before a failed one. See queen.ack.
 --
 -- Arguments:
 --   acknowledgments  A JSON array of objects {transactionId, partitionId, status, leaseId, error, reason, delay, job,

@@ -1443,6 +1443,7 @@ export interface MessageEntry {
     payload?: unknown
     payloadText?: string | null
     isEncrypted: boolean
+    storedEncrypted: boolean
 }
 export interface ConsumptionMode {
     hasQueueMode: boolean
@@ -1549,6 +1550,7 @@ export interface MessageDetail {
     partitionId: string
     partition: string
     isEncrypted: boolean
+    storedEncrypted: boolean
     queue: string
     queuePath: string
     namespace: string | null
@@ -1649,6 +1651,7 @@ export interface DeadLetter {
     createdAt: string
     failedAt: string
     isEncrypted?: boolean
+    storedEncrypted: boolean
 }
 export interface Pagination {
     limit: number
@@ -1676,6 +1679,7 @@ export interface DeadLetterRecord {
     firstFailedAt: string
     failedAt: string
     isEncrypted: boolean
+    storedEncrypted: boolean
     failureClass: "transient" | "permanent" | "poison" | "malformed" | "expired" | "policy" | "unknown"
     errorCode: string
     fingerprint: string
