@@ -4,7 +4,7 @@
 //! The tests do not build the program: they run `QUEEN_PROGRAM`, or `target/debug/queen`.
 
 use crate::{Cluster, contract};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -137,6 +137,7 @@ impl Sidecar {
     pub async fn try_send(&self, request: reqwest::RequestBuilder) -> Result<Response, reqwest::Error> {
         let (client, request) = request.build_split();
         let request = request?;
+        log_request(&request);
         let method = request.method().clone();
         let response = client.execute(request).await?;
         // After a redirect, this is the address that answered.
@@ -262,6 +263,20 @@ impl Drop for Sidecar {
             eprintln!("--- end of the sidecar's log\n{}", tail.join("\n"));
         }
     }
+}
+
+/// Appends a request to the file `QUEEN_TEST_REQUEST_LOG`, from which `upgrade/record-http.sh` takes it.
+fn log_request(request: &reqwest::Request) {
+    const MAX_BYTES: usize = 4096;
+    let Some(file) = std::env::var_os("QUEEN_TEST_REQUEST_LOG") else { return };
+    let (url, body) = (request.url(), request.body().and_then(reqwest::Body::as_bytes).unwrap_or_default());
+    if url.as_str().len() + body.len() > MAX_BYTES {
+        return;
+    }
+    let Ok(body) = std::str::from_utf8(body) else { return };
+    let line = format!("{}\n", json!([request.method().as_str(), url.path(), url.query().unwrap_or_default(), body]));
+    let file = std::fs::OpenOptions::new().create(true).append(true).open(file);
+    file.and_then(|mut file| file.write_all(line.as_bytes())).expect("append to QUEEN_TEST_REQUEST_LOG");
 }
 
 /// Removes the folder when this process exits, because a sidecar that tests share is never dropped.
