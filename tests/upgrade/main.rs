@@ -5,6 +5,7 @@
 mod examples;
 #[path = "../docs/markdown.rs"]
 mod markdown;
+mod http;
 mod mismatch;
 mod postgres;
 mod programs;
