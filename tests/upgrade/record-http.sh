@@ -25,7 +25,7 @@ clean_up() {
 trap clean_up EXIT
 
 export QUEEN_PROGRAM=${CARGO_TARGET_DIR:-$PWD/target}/debug/queen
-"$cargo" build "${packages[@]}" --bin queen
+"$cargo" build "${packages[@]}" --bin queen --test http
 
 # These tests are about processes, connections, load and other programs, and send only the plainest requests.
 skipped=()

@@ -11,7 +11,8 @@ use std::path::Path;
 use std::process::Command;
 
 /// The scripts that write into a release's folder, which is their argument.
-const FREEZERS: [&str; 2] = ["tests/upgrade/freeze-data.sh", "tests/upgrade/freeze-libraries.sh"];
+const FREEZERS: [&str; 3] =
+    ["tests/upgrade/freeze-data.sh", "tests/upgrade/freeze-libraries.sh", "tests/upgrade/record-http.sh"];
 const GOLDEN_FILES: [&str; 4] = ["tour.sql", "tour.out", "errors.sql", "errors.out"];
 const UNRELEASED: &str = " (unreleased)";
 
