@@ -108,6 +108,10 @@ impl Obeyed<'_> {
             name.trim_start_matches("consumer").trim_end_matches("name")
         }
         let Given::Text(text) = given else { return false };
+        // The id of a partition is exact, so the name of its queue cannot narrow it.
+        if self.name == "partitionId" && stem(name) == "queue" {
+            return true;
+        }
         let is_flag = ["deleteMetadata", "toEnd", "dryRun"].contains(&self.name);
         let is_same_flag = is_flag && flag::read(text).is_ok_and(|flag| flag::read(&self.value) == Ok(flag));
         stem(name) == stem(&letters(self.name)) && (*text == self.value || is_same_flag)
