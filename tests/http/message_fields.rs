@@ -47,16 +47,16 @@ async fn a_message_is_listed_for_an_hour_by_default_and_not_after_retention() {
 }
 
 #[tokio::test]
-async fn a_message_is_found_after_its_transaction_id_was_forgotten() {
+async fn a_message_is_found_after_the_deduplication_window() {
     let http = sidecar().await;
     http.post("/api/v1/push", &json!({"items": [{"queue": "q", "payload": 1, "transactionId": "old"}]}))
         .await
         .expect(201);
     let message = listed(&http, "queue=q").await.remove(0);
     age_messages(&http).await;
-    // The end of the dedup window deletes these rows.
-    http.sql().await.batch_execute("DELETE FROM queen.transaction_id").await.unwrap();
     assert_eq!(http.get(&address(&message)).await.expect(200)["data"], 1);
+    let again = json!({"items": [{"queue": "q", "payload": 2, "transactionId": "old"}]});
+    assert_eq!(http.post("/api/v1/push", &again).await.expect(201)[0]["status"], "queued");
 }
 
 #[tokio::test]
