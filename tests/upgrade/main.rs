@@ -3,9 +3,9 @@
 
 #[path = "../docs/examples.rs"]
 mod examples;
+mod http;
 #[path = "../docs/markdown.rs"]
 mod markdown;
-mod http;
 mod mismatch;
 mod postgres;
 mod programs;

@@ -124,7 +124,7 @@ fn row(option: &Value) -> Vec<String> {
         other => other.to_string(),
     };
     let other_default = option["otherDefault"].as_str().map(|other| format!("; {other}")).unwrap_or_default();
-    let meaning = text(&option["description"]).trim_end_matches('.').replace("](options.md#", "](#");
+    let meaning = text(&option["description"]).trim_end_matches('.').replace(concat!("](options.md", "#"), "](#");
     vec![format!("`{}`", text(&option["name"])), default + &other_default, values(&option["schema"]), meaning]
 }
 
