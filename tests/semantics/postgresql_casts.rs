@@ -75,9 +75,18 @@ async fn rare_forms_of_times_and_all_zones_are_read() {
 async fn times_that_postgresql_misreads_are_refused() {
     let db = database().await;
     db.run("SET DateStyle = 'ISO, MDY'").await;
-    for text in
-        ["01.02.2020", "01.02.2020;14:00", "1753880101", "1000101", "2026-12-25 14:00 CET+1", "261225;14:00 UTC+2"]
-    {
+    for text in [
+        "01.02.2020",
+        "01.02.2020;14:00",
+        "1753880101",
+        "@1753880101",
+        "\"1753880101\"",
+        "UTC 1753880101",
+        "1000101",
+        "2026-12-25 14:00 CET+1",
+        "2026-12-25 14:00 UTC+2h",
+        "261225;14:00 UTC+2",
+    ] {
         db.run(&format!("SELECT '{text}'::timestamptz")).await;
         assert_eq!(db.sqlstate(&format!("SELECT queen.read_time('{text}', 't')")).await, "22007", "{text}");
     }

@@ -30,7 +30,9 @@ fn with_year_first(text: &str, order: DateOrder) -> Option<String> {
 
 /// PostgreSQL takes `1753880101` for 1 January 175388, so a filter that ends there would select everything.
 fn counts_since_1970(text: &str) -> bool {
-    matches!(text.bytes().take_while(u8::is_ascii_digit).count(), 7 | 9..)
+    // A fraction of a second and a Julian day, as in `J2461075`, can have as many digits.
+    let words = text.split(|c: char| !c.is_ascii_digit() && !".j".contains(c));
+    words.map(|word| word.bytes().take_while(u8::is_ascii_digit).count()).any(|digits| matches!(digits, 7 | 9..))
 }
 
 /// PostgreSQL puts `CET+1` west of Greenwich. A second name, as in `GMT+0BST`, shows that POSIX's sign is meant.
@@ -38,7 +40,8 @@ fn has_offset_after_zone(text: &str) -> bool {
     text.match_indices(['+', '-']).any(|(at, _)| {
         let word = text[..at].rsplit(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
         let after = text[at + 1..].trim_start_matches(|c: char| c.is_ascii_digit() || c == ':');
-        word.len() > 1 && scan::month(word).is_none() && !after.starts_with(char::is_alphabetic)
+        let has_second_name = after.bytes().take_while(u8::is_ascii_alphabetic).count() >= 3;
+        word.len() > 1 && scan::month(word).is_none() && !has_second_name
     })
 }
 
