@@ -54,6 +54,16 @@ async fn a_purge_accepts_what_is_empty_repeated_or_a_remark() {
 }
 
 #[tokio::test]
+async fn a_purge_refuses_what_could_be_a_flag_a_filter_or_the_rest_of_a_name() {
+    let http = shared_sidecar();
+    let queue = queue_with_dead_letters(http, &[json!(1)]).await;
+    for rest in ["D", "preview", "dryRun", "consumerGroup%3Dbilling", "=billing", "traceparent=00-1-2-01"] {
+        refusal(&http.delete(&format!("/api/v1/dlq?queue={queue}&{rest}")).await);
+    }
+    assert_eq!(dead_letters(http, &queue).await.len(), 1);
+}
+
+#[tokio::test]
 async fn a_delete_accepts_what_its_path_or_a_default_already_says() {
     let http = shared_sidecar();
     let queue = queue_with_dead_letters(http, &[json!(1)]).await;
@@ -155,4 +165,7 @@ async fn configure_accepts_a_name_near_an_option_unless_a_value_would_be_lost() 
     }
     refusal(&http.post("/api/v1/configure", &json!({"queue": queue, "lease_time": 8})).await);
     refusal(&http.post("/api/v1/configure", &json!({"queue": queue, "mode": "replace", "lease_time": 7})).await);
+    // A period turns retention on.
+    let unwanted = json!({"queue": queue, "retention_enabled": false, "retentionSeconds": 60});
+    refusal(&http.post("/api/v1/configure", &unwanted).await);
 }

@@ -17,11 +17,14 @@ const HARMLESS_PATHS: [&str; 5] = [
     "/auth/logout",
 ];
 
-/// Names that explain a request, identify it or its sender, or defeat a cache, as [`letters`] spells them. `_` has no
-/// letters. Any other name could be a filter. A wrong refusal can be corrected and a wrong delete cannot, so this list
-/// has the harmless names and not the dangerous ones.
-const REMARKS: &str = "reason note comment description why ticket actor operator requestedby requestid correlationid \
-                       traceparent idempotencykey nonce cachebust cachebuster nocache pretty verbose debug format";
+/// Names that explain a request, identify it or its sender, or defeat a cache, as [`letters`] spells them; `_` is one, too.
+/// Any other name could be a filter. A wrong refusal can be corrected and a wrong delete cannot, so this list has the
+/// harmless names and not the dangerous ones.
+const REMARKS: &str = "reason note comment description why ticket actor operator requestedby requestid \
+                       idempotencykey nonce cachebust cachebuster nocache pretty verbose debug format";
+/// Names that take a value in other routes. Without `=` they are empty, whereas any other name could be a flag, or the
+/// rest of a value whose `&` was not escaped.
+const FILTERS: [&str; 6] = ["queue", "partition", "consumergroup", "group", "from", "to"];
 /// Flags that insist on the change. If they are off, they could be meant to prevent it.
 const CONFIRMATIONS: [&str; 3] = ["force", "confirm", "yes"];
 
@@ -86,6 +89,7 @@ impl Effect {
         if self == Effect::Harmless || *given == Given::Empty {
             return true;
         }
+        let defeats_cache = name == "_";
         let name = letters(name);
         if obeyed.iter().any(|obeyed| obeyed.is_repeated_by(&name, given)) {
             return true;
@@ -94,8 +98,8 @@ impl Effect {
             return given.is_off();
         }
         self == Effect::Changes
-            || *given == Given::Bare
-            || name.is_empty()
+            || defeats_cache
+            || (*given == Given::Bare && FILTERS.contains(&name.as_str()))
             || REMARKS.split(' ').any(|remark| remark == name)
             || (CONFIRMATIONS.contains(&name.as_str()) && !given.is_off())
     }

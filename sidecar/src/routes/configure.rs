@@ -103,7 +103,7 @@ fn is_option(name: &str) -> bool {
 /// Refuses a misspelt option if the queue would be left with another value than the client has asked for. Warns of other
 /// names that are near an option.
 async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &[Member]) -> Result<(), Problem> {
-    let mut unchanged: Option<Value> = None;
+    let mut result: Option<Value> = None;
     for (name, value) in ignored {
         let meant = names::near_miss(name, OPTION_NAMES.iter().copied().chain(["options"]));
         // Some clients send an option in two spellings.
@@ -111,10 +111,10 @@ async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &
         if is_option(name) || Given::of_json(&value.to_string()) == Given::Empty {
             continue;
         }
-        if unchanged.is_none() {
-            unchanged = Some(unchanged_options(context, queue, change.mode).await?);
+        if result.is_none() {
+            result = Some(resulting_options(context, queue, change).await?);
         }
-        let differs = |option: &str, value: &Value| unchanged.as_ref().is_some_and(|all| all[option] != *value);
+        let differs = |option: &str, value: &Value| result.as_ref().is_some_and(|all| all[option] != *value);
         let is_lost = match (meant, value.as_object()) {
             ("options", Some(nested)) => nested.iter().any(|(name, value)| is_option(name) && differs(name, value)),
             ("options", None) => false,
@@ -130,14 +130,14 @@ async fn check_slips(context: &Context, queue: &str, change: &Change, ignored: &
     Ok(())
 }
 
-/// Returns the values that the queue's options will have unless the request names them.
-async fn unchanged_options(context: &Context, queue: &str, mode: &str) -> Result<Value, CallError> {
-    let current = match mode {
-        "merge" => context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await?,
-        _ => None,
+/// Returns the options that the queue will have after the change, in which one option can set another.
+async fn resulting_options(context: &Context, queue: &str, change: &Change) -> Result<Value, Problem> {
+    let current = match context.app.database.find(context.caller.tenant, OPTIONS, &[&queue]).await? {
+        Some(options) => serde_json::from_str(&options).map_err(|_| CallError::Lost)?,
+        None => QueueOptions::configured_default(),
     };
-    let options = current.unwrap_or_else(|| QueueOptions::configured_default().to_json());
-    serde_json::from_str(&options).map_err(|_| CallError::Lost)
+    let options = change.apply(&current, Compatibility::Current)?.to_json();
+    Ok(serde_json::from_str(&options).map_err(|_| CallError::Lost)?)
 }
 
 /// A requested change of queue options, as passed to `queen.configure_json`.
