@@ -512,7 +512,8 @@ CREATE TABLE queen.maintenance_progress (
     checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
     checked_pid bigint NOT NULL DEFAULT 0,
     lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
-    deleting   bigint NOT NULL DEFAULT 0   -- the part of spent in which expired rows were deleted
+    deleting   bigint NOT NULL DEFAULT 0,  -- the part of spent that expired rows have caused
+    has_left_some boolean NOT NULL DEFAULT false  -- whether the round must go through all queues again
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

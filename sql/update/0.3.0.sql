@@ -1,4 +1,4 @@
-ALTER TABLE queen.maintenance_progress ADD deleting bigint NOT NULL DEFAULT 0;
+ALTER TABLE queen.maintenance_progress ADD deleting bigint NOT NULL DEFAULT 0, ADD has_left_some boolean NOT NULL DEFAULT false;
 
 -- CASCADE extends users' tables that were created OF these types.
 ALTER TYPE queen.dead_letter ADD ATTRIBUTE stored_encrypted boolean CASCADE;

@@ -10,8 +10,10 @@ pub struct Progress {
     pub due_at: i64,
     /// Time that maintenance has spent so far on its current round through all queues.
     pub spent: i64,
-    /// The part of `spent` in which it has deleted messages, and entries of `queen.process_once`.
+    /// The part of `spent` that expired rows have caused.
     pub deleting: i64,
+    /// Whether the round must go through all queues again, because a partition still has expired messages.
+    pub has_left_some: bool,
     /// Time that maintenance spent on its previous round through all queues.
     pub last_spent: i64,
     pub ended_at: i64,
@@ -23,8 +25,8 @@ impl Progress {
     /// Reads the progress of automatic maintenance. The caller holds the advisory lock that lets only one session at a
     /// time run maintenance.
     pub fn read() -> Progress {
-        let statement =
-            "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting FROM queen.maintenance_progress";
+        let statement = "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting, has_left_some \
+               FROM queen.maintenance_progress";
         let progress = spi::select("reading the progress of maintenance", statement, &[], |row| {
             Ok(Progress {
                 qid: row[1].value()?.unwrap_or_default(),
@@ -35,6 +37,7 @@ impl Progress {
                 ended_at: read_time(&row[6])?.unwrap_or_default(),
                 tidied_at: read_time(&row[7])?.unwrap_or_default(),
                 deleting: row[8].value()?.unwrap_or_default(),
+                has_left_some: row[9].value()?.unwrap_or_default(),
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
@@ -42,7 +45,7 @@ impl Progress {
 
     pub fn write(&self) {
         let statement = "UPDATE queen.maintenance_progress SET qid = $1, pid = $2, due_at = $3, spent = $4, last_spent = $5, \
-                ended_at = $6, tidied_at = $7, deleting = $8";
+                ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9";
         let args = [
             self.qid.into(),
             self.pid.into(),
@@ -52,6 +55,7 @@ impl Progress {
             spi::time(self.ended_at),
             spi::time(self.tidied_at),
             self.deleting.into(),
+            self.has_left_some.into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }

@@ -45,13 +45,15 @@ async fn a_round_and_a_call_of_maintain_each_delete_all_expired_segments_of_a_pa
 }
 
 #[tokio::test]
-async fn a_round_goes_on_where_its_step_has_stopped_and_status_says_if_it_is_behind() {
+async fn partitions_take_turns_until_the_round_is_done_and_status_says_if_it_is_behind() {
     let db = Db::new().await;
     push_expired(&db, "q", 1200).await;
     push_expired(&db, "r", 1).await;
     slow_down_deletion(&db, 0.3).await;
     db.run(STEP).await;
     assert_eq!(db.rows(STORED).await, "201|201");
+    db.run(STEP).await;
+    assert_eq!(db.rows(STORED).await, "200|200");
     db.verify().await;
 
     db.run("UPDATE queen.maintenance_progress SET due_at = now() - interval '1 minute'").await;

@@ -12,7 +12,7 @@
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
 -- Example: CALL queen.run_maintenance();
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
--- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 300 ms.
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_maintenance';

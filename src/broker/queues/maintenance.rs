@@ -59,22 +59,27 @@ pub fn step() -> Duration {
     }
     let until = began + micros(MAX_STEP);
     let tidies = began - progress.tidied_at >= micros(TIDY_INTERVAL);
-    let finished = apply_retention(&mut progress, until) && (!tidies || forget_processed(&mut progress, until));
-    if finished {
+    let has_passed_all = apply_retention(&mut progress, until) && (!tidies || forget_processed(&mut progress, until));
+    if has_passed_all {
+        (progress.qid, progress.pid) = (0, 0);
         lost_hints::heal(&Tables::default(), None);
     }
-    if finished && tidies {
+    if has_passed_all && tidies {
         tidy();
         progress.tidied_at = began;
     }
     let now = clock::now();
     progress.spent += now - began;
+    // Partitions take turns, so that a backlog in one delays no other. The round goes through all of them again until
+    // none has expired messages left.
+    let finished = has_passed_all && !std::mem::take(&mut progress.has_left_some);
     if finished {
         let searched = progress.spent - std::mem::take(&mut progress.deleting);
-        (progress.qid, progress.pid) = (0, 0);
         progress.due_at = now + micros(ROUND_INTERVAL).max(PAUSE_FACTOR * searched);
         progress.ended_at = now;
         progress.last_spent = std::mem::take(&mut progress.spent);
+    } else if has_passed_all {
+        progress.deleting = progress.spent;
     }
     progress.write();
     if finished { ROUND_INTERVAL } else { Duration::ZERO }
@@ -111,6 +116,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
         let mut removed = Removed::default();
         let applied = attempt(|| apply_retention_to(qid, progress.pid, until, &mut removed));
         progress.deleting += removed.took;
+        progress.has_left_some |= removed.has_left_some;
         match applied {
             Ok(Some(pid)) => {
                 progress.pid = pid;
@@ -139,8 +145,8 @@ fn forget_processed(progress: &mut Progress, until: i64) -> bool {
     }
 }
 
-/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the `after`
-/// with which to continue if it has to stop at the time `until`, or `None` if the queue is finished.
+/// Deletes old messages in the queue's partitions whose ids are greater than the argument `after`. Returns the id of
+/// the last cleaned partition if it has to stop at the time `until`, or `None` if the queue is finished.
 fn apply_retention_to(qid: i64, after: i64, until: i64, removed: &mut Removed) -> Result<Option<i64>> {
     let tables = Tables::default();
     let Some(queue) = queue::by_qid(&tables, qid)? else { return Ok(None) };

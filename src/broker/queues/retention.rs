@@ -20,6 +20,8 @@ use std::cell::LazyCell;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
 const BATCH_SEGMENTS: usize = 1000;
+/// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
+const SHORTEST_TURN: i64 = 100_000;
 
 #[derive(Default)]
 pub struct Removed {
@@ -27,6 +29,8 @@ pub struct Removed {
     pub messages: i64,
     /// How long deleting them took, in microseconds.
     pub took: i64,
+    /// Whether a partition's turn has ended before all its expired messages were deleted.
+    pub has_left_some: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,8 +42,8 @@ pub enum EmptyPartition {
 }
 
 /// Deletes a queue's expired messages, in the partitions whose ids are greater than the argument `after`. If the
-/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the `after` with which to
-/// continue, which may be in the middle of a partition. Returns `None` after cleaning up all partitions of the queue.
+/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the id of the last partition that
+/// has had its turn. Returns `None` after cleaning up all partitions of the queue.
 pub fn apply(
     tables: &Tables,
     queue: &Queue,
@@ -70,8 +74,9 @@ pub fn apply(
                 || (is_older(completed) && passed.is_some_and(|passed| head.end <= passed))
                 || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
         };
-        match trim(tables, &partition, is_expired, until, removed) {
-            Trimmed::OutOfTime => return Ok(Some(partition.pid - 1)),
+        let turn_ends = until.map(|until| until.max(clock::now() + SHORTEST_TURN));
+        match trim(tables, &partition, is_expired, turn_ends, removed) {
+            Trimmed::OutOfTime => removed.has_left_some = true,
             Trimmed::WasEmpty if empty_partition == EmptyPartition::Drop => drop_empty(tables, &readers, &partition),
             Trimmed::WasEmpty | Trimmed::Done => {}
         }
