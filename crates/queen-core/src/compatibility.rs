@@ -8,7 +8,8 @@ use serde_json::{Map, Value};
 /// Returns the released versions, oldest first, and then the version of this build.
 fn versions() -> impl Iterator<Item = &'static str> {
     let scripts = include_str!("../../../released.sha256").lines().filter_map(|line| line.split_once("/queen--"));
-    scripts.map(|(_, file)| file.trim_end_matches(".sql")).chain([env!("CARGO_PKG_VERSION")])
+    let released = scripts.map(|(_, file)| file.trim_end_matches(".sql"));
+    released.filter(|&version| version != env!("CARGO_PKG_VERSION")).chain([env!("CARGO_PKG_VERSION")])
 }
 
 /// The release whose behaviour a database has.
