@@ -140,7 +140,7 @@ queue_options! {
 
     /// The pause before a retry: `fixed` is always `retryDelay`, and `exponential` doubles each time.
     "retryBackoff" => retry_backoff: Backoff = Backoff::None, Word(&["none", "fixed", "exponential"]), Retries,
-        other_default: Some("`exponential` in SQL");
+        other_default: Some("`exponential` unless HTTP creates the queue");
 
     /// The longest pause before a retry, in milliseconds. 0 means no limit.
     "retryMaxDelay" => retry_max_delay: i32 = 0, NOT_NEGATIVE, Retries, effect: NEEDS_BACKOFF;
@@ -172,7 +172,7 @@ queue_options! {
     /// Which partitions are [parallel](../concepts.md#ordered-and-parallel-partitions), so that several consumers of a group
     /// work in them without order. `default` means only `Default` and the two for [priorities](options.md#priorities).
     "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery,
-        other_default: Some("`default` in SQL");
+        other_default: Some("`default` unless HTTP creates the queue");
 
     /// [How many messages](options.md#concurrency) a group processes at once in all parallel partitions. 0 means no limit.
     "concurrency" => concurrency: i32 = 0, NOT_NEGATIVE, Limits,
