@@ -1121,7 +1121,8 @@ CREATE TABLE queen.maintenance_progress (
     checked_gid bigint NOT NULL DEFAULT 0, -- after this partition
     checked_pid bigint NOT NULL DEFAULT 0,
     lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
-    deleting   bigint NOT NULL DEFAULT 0   -- the part of spent in which expired rows were deleted
+    deleting   bigint NOT NULL DEFAULT 0,  -- the part of spent that expired rows have caused
+    has_left_some boolean NOT NULL DEFAULT false  -- whether the round must go through all queues again
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -5436,7 +5437,7 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
 -- Example: CALL queen.run_maintenance();
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
--- Locks: A push to a partition without messages may wait for the current step, which takes at most about 200 ms.
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 300 ms.
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_maintenance';
