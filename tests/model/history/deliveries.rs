@@ -199,8 +199,12 @@ impl History {
             progress.attempts += 1;
             // All rows have the attempt of the first message, and only the first can have failed.
             let failures = if attempt.is_none() { position.failures.count } else { 0 };
-            let expected = (*attempt.get_or_insert(progress.attempts), failures);
             let counts = (row["delivery_attempt"].number(), row["failures"].number());
+            // With `auto_ack`, a pop can come by again, and its next batch then has the attempt of its own first message.
+            if lease.is_none() && counts.0 == progress.attempts {
+                attempt = Some(progress.attempts);
+            }
+            let expected = (*attempt.get_or_insert(progress.attempts), failures);
             ensure_same!(counts, expected, "attempt and failures of offset {offset} of {place}");
         }
         let last = offsets[offsets.len() - 1];

@@ -65,9 +65,16 @@ impl History {
     }
 
     fn run_timer_now(&mut self, key: (Name, String)) {
-        let mut timer = self.state().timers[&key].clone();
+        let state = self.state();
+        let mut timer = state.timers[&key].clone();
         let id = timer.push.message_id.as_deref().expect("a timer has an id");
-        let Some(result) = self.call(&format!("SELECT queen.run_now('{}', '{id}')", key.0)) else { return };
+        // The call refuses to move a message next to another one with its transaction id.
+        let push = &timer.push;
+        let partition = state.queues.get(push.queue).and_then(|queue| queue.partitions.get(push.partition));
+        let is_key_shared = state.timers.iter().any(|(other, timer)| *other != key && push.repeats(&timer.push))
+            || partition.is_some_and(|found| found.stored().iter().any(|m| Some(&m.key) == push.key.as_ref()));
+        let refusal: &[&str] = if is_key_shared { &["22023"] } else { &[] };
+        let Ok(result) = self.try_call(&format!("SELECT queen.run_now('{}', '{id}')", key.0), refusal) else { return };
         let is_later =
             self.now.is_before(timer.due).or(if timer.may_be_postponed { Answer::Maybe } else { Answer::No });
         let is_right = ["due", "waiting"].contains(&result.text()) && is_later.allows(result == "due");
