@@ -113,7 +113,7 @@ impl LiveStatus {
 
 impl View {
     async fn update(&mut self, samples: &Samples, tenant: Tenant) -> Result<(), CallError> {
-        let query = samples.get(tenant, STATUS, &[]);
+        let query = samples.get_with_changes(tenant, STATUS, &[]);
         let sample = match &self.newest {
             None => query.await?,
             Some(_) => match tokio::time::timeout(MAX_WAIT, query).await {

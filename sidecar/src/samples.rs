@@ -2,7 +2,8 @@
 //!
 //! Dashboards and Prometheus request new figures every few seconds, but a query that reads many partitions can take
 //! seconds. A slow query's result stays cached [`REUSE_FACTOR`] times as long as the query took. Caching thus limits
-//! each slow query to a tenth of a CPU core in PostgreSQL, however many clients ask.
+//! each slow query to a tenth of a CPU core in PostgreSQL, however many clients ask. Only an operator's change through
+//! this sidecar ends that time early, because whoever has saved something expects to see it.
 
 use crate::database::{Call, CallKind, Database, Param, Statement};
 use crate::error::CallError;
@@ -53,12 +54,24 @@ pub struct Samples {
     changes: Arc<Mutex<Changes>>,
 }
 
-/// When requests to this sidecar may last have created or deleted a queue or a consumer group.
+/// When requests to this sidecar have last changed more than the counts of messages.
 #[derive(Default)]
 struct Changes {
-    last: HashMap<Tenant, Instant>,
+    /// The last change of options, groups, schedules or dead letters, or of anything else that an operator decides.
+    by_operator: HashMap<Tenant, Instant>,
+    /// When a push or pop may last have created a queue or a consumer group.
+    new_name: HashMap<Tenant, Instant>,
     /// Hashes of the names that pushes and pops have used. Only the first use can have created one.
     used_names: HashSet<u64>,
+}
+
+impl Changes {
+    /// Returns the time of the last change that a result of `statement` must contain.
+    fn to_show(&self, tenant: Tenant, statement: Statement) -> Option<Instant> {
+        let by_operator = self.by_operator.get(&tenant).filter(|_| statement != RECENT_HISTORY);
+        let new_name = self.new_name.get(&tenant).filter(|_| [COUNTS, QUEUES].contains(&statement));
+        by_operator.max(new_name).copied()
+    }
 }
 
 type Key = (Statement, Tenant, Vec<Option<String>>);
@@ -104,10 +117,10 @@ impl Samples {
         Samples { database, newest: Arc::default(), changes: Arc::default() }
     }
 
-    /// Notes that a request may have created or deleted queues or groups.
+    /// Notes that an operator's request may have changed something.
     pub fn note_change(&self, tenant: Tenant) {
         let mut changes = self.changes.lock();
-        changes.last.insert(tenant, Instant::now());
+        changes.by_operator.insert(tenant, Instant::now());
         changes.used_names.clear();
     }
 
@@ -119,20 +132,19 @@ impl Samples {
             changes.used_names.clear();
         }
         if changes.used_names.insert(hash) {
-            changes.last.insert(tenant, Instant::now());
+            changes.new_name.insert(tenant, Instant::now());
         }
     }
 
-    /// Like [`Samples::get`]. A list of queues or groups may have old counts, but shows what the tenant has created and
-    /// deleted through this sidecar.
-    pub async fn get_with_all_names(
+    /// Like [`Samples::get`]. The result may have old counts, but shows what the tenant has created, changed and deleted
+    /// through this sidecar.
+    pub async fn get_with_changes(
         &self,
         tenant: Tenant,
         statement: Statement,
         params: &[Option<String>],
     ) -> Result<Arc<Sample>, CallError> {
-        let lists_names = [COUNTS, QUEUES].contains(&statement);
-        let changed = self.changes.lock().last.get(&tenant).copied().filter(|_| lists_names);
+        let changed = self.changes.lock().to_show(tenant, statement);
         self.get_since(changed, (statement, tenant, params.to_vec())).await
     }
 

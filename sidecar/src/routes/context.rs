@@ -106,7 +106,7 @@ impl Context {
 
     /// Returns the result of a slow query, from the cache if possible.
     pub async fn sample(&self, statement: Statement, params: &[Option<String>]) -> Result<Arc<Sample>, CallError> {
-        self.app.samples.get_with_all_names(self.caller.tenant, statement, params).await
+        self.app.samples.get_with_changes(self.caller.tenant, statement, params).await
     }
 }
 
