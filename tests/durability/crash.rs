@@ -4,7 +4,7 @@ use queen_tests::Cluster;
 use queen_tests::session::Session;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 const ROUNDS: usize = 20;
@@ -166,6 +166,19 @@ impl Load {
         tasks
     }
 
+    /// Waits until producers, consumers and the session that nacks have all succeeded several more times.
+    async fn until_all_are_busy(&self) {
+        let counts = || {
+            let record = self.record.lock().expect("the record");
+            [record.pushed.values().map(Vec::len).sum(), record.acked.len(), record.nacked as usize]
+        };
+        let (before, began) = (counts(), Instant::now());
+        while counts().into_iter().zip(before).zip([60, 6, 2]).any(|((now, before), more)| now < before + more) {
+            assert!(began.elapsed() < Duration::from_secs(120), "the load stands still: {before:?}, {:?}", counts());
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Checks that the effects of all successful calls have survived.
     async fn check(&self, round: usize) {
         let Some(session) = self.session().await else { return };
@@ -227,8 +240,9 @@ async fn crash_under_load(options: &str) {
 
     for round in 0..ROUNDS {
         let tasks = load.start(round);
+        load.until_all_are_busy().await;
         // The rounds differ in length, so that the crashes interrupt different steps.
-        tokio::time::sleep(Duration::from_millis(250 + 37 * (round as u64 % 9))).await;
+        tokio::time::sleep(Duration::from_millis(37 * (round as u64 % 9))).await;
         let stopped = cluster.clone();
         tokio::task::spawn_blocking(move || {
             stopped.stop_immediate();
