@@ -4,7 +4,7 @@ use crate::broker::consume::segment_cache;
 use crate::broker::groups::pause;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction::{self, Callbacks};
 use crate::{settings, tables};
@@ -28,16 +28,28 @@ pub fn register() {
     transaction::register(&CALLBACKS);
 }
 
+/// How often triggers on queen's tables may push again during one commit.
+const MAX_ROUNDS: usize = 1000;
+
 /// Runs before a transaction commits or is prepared. Pauses consumer groups that have too many dead letters, and stores
-/// the messages that the transaction has pushed.
+/// the messages that the transaction has pushed. Their triggers can do both again.
 fn finish(phase: TransactionPhase) -> Result<()> {
-    if pause::has_failures() {
-        transaction::run_at_end(|| pause::pause_failing_groups(&Tables::default()));
+    for _ in 0..MAX_ROUNDS {
+        if !pause::has_failures() && pending::is_empty() {
+            pending::close();
+            return Ok(());
+        }
+        transaction::run_at_end(|| {
+            if pause::has_failures() {
+                pause::pause_failing_groups(&Tables::default());
+            }
+            pending::append_all(phase)
+        })?;
+        transaction::fire_deferred_triggers();
     }
-    if pending::is_empty() {
-        return Ok(());
-    }
-    transaction::run_at_end(|| pending::append_all(phase).map(|_| ()))
+    let problem = format!("a trigger on a table of queen has pushed again {MAX_ROUNDS} times during one commit");
+    Err(error(ErrorKind::InvalidArgument, problem)
+        .with_hint("Let the trigger ignore the messages that it pushes itself."))
 }
 
 /// Clears caches that may contain rows of the rolled-back transaction or savepoint.

@@ -27,6 +27,7 @@ pub extern "C-unwind" fn _PG_init() {
     pg::table_layout::register();
     pg::invalidation::register();
     pg::extension_version::register();
+    pg::statement_snapshot::register();
     commit::register();
     pg::shared_memory::register();
     background_worker::register();

@@ -166,7 +166,7 @@ pub fn declare() {
         &EARLY_LOCK_RELEASE,
         c"queen.early_lock_release",
         c"Lets the next push to a partition continue while the previous push waits for the disk.",
-        c"Applies to transactions that write only to queen. Clients still get their result after the commit is on disk.",
+        c"Applies where pushes do not overlap, if a transaction writes only to queen. Nobody gets a result before the flush.",
         ChangeableBy::AnyUser,
     );
     switch(

@@ -1,3 +1,4 @@
+ALTER TABLE queen.segment ADD open_from bigint;
 ALTER TABLE queen.maintenance_progress ADD deleting bigint NOT NULL DEFAULT 0, ADD has_left_some boolean NOT NULL DEFAULT false;
 
 -- CASCADE extends users' tables that were created OF these types.

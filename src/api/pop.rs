@@ -9,7 +9,8 @@ use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::Call;
+use crate::pg::function_call::{Call, Rows};
+use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Tables;
 use crate::pg::timestamp::iso;
 use crate::settings;
@@ -57,24 +58,45 @@ arguments! {
 }
 
 arguments! {
+    pub struct LeaseOptions {
+        lease_each: Option<bool>,
+    }
+}
+
+arguments! {
     pub struct JsonOptions {
         conflation: Option<bool>,
         max_bytes: Option<i32>,
     }
 }
 
-pub fn pop(call: &Call, (target, options, output): (PopTarget<'_>, PopOptions<'_>, RowOptions)) -> Result<Datum> {
-    let tables = Tables::default();
-    let search = pop_queue(&tables, &target, &options, output.conflation, None, Interface::Sql)?;
-    if search.found.is_empty() && target.partition.is_none() {
-        pop_notices::explain_no_messages(&tables, &search, settings::tenant()?, target.queue)?;
+pub fn pop(
+    call: &Call,
+    (mut target, options, (output, leases)): (PopTarget<'_>, PopOptions<'_>, (RowOptions, LeaseOptions)),
+) -> Result<Datum> {
+    let (tables, caller, mut rows) = (Tables::default(), StatementSnapshot::of_caller(), call.rows());
+    let pops = match leases.lease_each {
+        Some(true) => arguments::at_least_one(target.batch.replace(1), "batch", 1)?,
+        _ => 1,
+    };
+    for n in 0..pops {
+        let request = request(target.batch, &options, None, caller)?;
+        let search = pop_queue(&tables, &target, &options, output.conflation, request, Interface::Sql)?;
+        if search.found.is_empty() {
+            if n == 0 && target.partition.is_none() {
+                pop_notices::explain_no_messages(&tables, &search, settings::tenant()?, target.queue)?;
+            }
+            break;
+        }
+        put_rows(&mut rows, &search.found, &output)?;
     }
-    return_rows(call, &search.found, &output)
+    rows.done()
 }
 
 pub fn pop_json(call: &Call, (target, options, output): (PopTarget<'_>, PopOptions<'_>, JsonOptions)) -> Result<Datum> {
     let tables = Tables::default();
-    let search = pop_queue(&tables, &target, &options, output.conflation, output.max_bytes, Interface::QueenMq)?;
+    let request = request(target.batch, &options, output.max_bytes, StatementSnapshot::of_caller())?;
+    let search = pop_queue(&tables, &target, &options, output.conflation, request, Interface::QueenMq)?;
     return_json(call, &search)
 }
 
@@ -84,7 +106,9 @@ pub fn pop_matching(
 ) -> Result<Datum> {
     let tables = Tables::default();
     let search = pop_matching_queues(&tables, &target, &options, output.conflation, None)?;
-    return_rows(call, &search.found, &output)
+    let mut rows = call.rows();
+    put_rows(&mut rows, &search.found, &output)?;
+    rows.done()
 }
 
 pub fn pop_matching_json(
@@ -101,11 +125,10 @@ fn pop_queue<'a>(
     target: &PopTarget<'a>,
     options: &PopOptions<'_>,
     conflation: Option<bool>,
-    max_bytes: Option<i32>,
+    request: ClaimRequest,
     interface: Interface,
 ) -> Result<Search<'a>> {
     names::check_queue(target.queue)?;
-    let request = request(target.batch, options, max_bytes)?;
     let mut search = search(tables, target.consumer_group, request, options, conflation)?;
     match target.partition {
         Some(partition) => {
@@ -128,21 +151,28 @@ fn pop_matching_queues<'a>(
     if target.namespace.is_none() && target.task.is_none() {
         return Err(error(ErrorKind::InvalidArgument, "namespace or task is required"));
     }
-    let request = request(target.batch, options, max_bytes)?;
+    let request = request(target.batch, options, max_bytes, StatementSnapshot::of_caller())?;
     let mut search = search(tables, target.consumer_group, request, options, conflation)?;
     search.matching(settings::tenant()?, target.namespace, target.task)?;
     warn_of_unused_start(&search);
     Ok(search)
 }
 
-fn request(batch: Option<i32>, options: &PopOptions<'_>, max_bytes: Option<i32>) -> Result<ClaimRequest> {
+fn request(
+    batch: Option<i32>,
+    options: &PopOptions<'_>,
+    max_bytes: Option<i32>,
+    caller: StatementSnapshot,
+) -> Result<ClaimRequest> {
     let batch = arguments::at_least_one(batch, "batch", 1)?;
     let lease_seconds = options.lease_seconds.map(arguments::lease_seconds).transpose()?;
     let max_bytes = match max_bytes {
         None => None,
         bytes => Some(arguments::at_least_one(bytes, "max_bytes", 1)? as usize),
     };
-    Ok(ClaimRequest::new(batch, lease_seconds, options.auto_ack.unwrap_or(false), max_bytes))
+    let mut request = ClaimRequest::new(batch, lease_seconds, options.auto_ack.unwrap_or(false), max_bytes);
+    request.budget.caller = caller;
+    Ok(request)
 }
 
 fn search<'a>(
@@ -218,9 +248,8 @@ fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Fram
     Ok(())
 }
 
-fn return_rows(call: &Call, batches: &[Batch], options: &RowOptions) -> Result<Datum> {
+fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<()> {
     let with_jsonb = options.jsonb_payload.unwrap_or(true);
-    let mut rows = call.rows();
     let opener = Opener::new();
     each_message(batches, |batch, offset, created_at, frame| {
         let (text, _) = opener.open(frame.payload, frame.encrypted)?;
@@ -245,8 +274,7 @@ fn return_rows(call: &Call, batches: &[Batch], options: &RowOptions) -> Result<D
             Value::Int4(if offset == batch.first { batch.deferrals } else { 0 }),
         ]);
         Ok(())
-    })?;
-    rows.done()
+    })
 }
 
 /// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.

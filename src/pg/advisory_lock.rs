@@ -24,7 +24,8 @@ pub enum Creation {
     /// The right to create a cursor: the position of a consumer group (first field) in a partition (second field).
     Cursor(i64, i64),
     /// Protects the cursor of a consumer group (first field) in a partition (second field) that is consumed in
-    /// parallel. A pop releases its lock on the group's cursor as soon as it has leased its messages.
+    /// parallel. A pop releases its lock on the group's cursor as soon as it has leased its messages. Commits that hold
+    /// pops back share it.
     ParallelCursor(i64, i64),
     /// The right to move or delete the [cursors](Self::ParallelCursor) of one consumer group in all partitions that are
     /// consumed in parallel. A transaction that seeks or drops a consumer group locks all of the group's cursors
@@ -44,8 +45,7 @@ pub enum Creation {
     Group(i64, u64),
     /// Keeps a consumer group from being dropped as idle: transactions that use it take this lock in shared mode.
     GroupInUse(i64),
-    /// The exclusive right to check whether the consumer group with this id has so many recent dead letters that it
-    /// must be paused.
+    /// Shared by the commits that file dead letters of this group, and exclusive to decide whether it must be paused.
     Count(i64),
     /// The exclusive right to run the broker's periodic maintenance, such as deleting old messages.
     Maintenance,
@@ -58,9 +58,11 @@ pub enum Creation {
     /// Keeps background work and a restore apart. Background work takes this lock in shared mode, and each transaction
     /// that loads a table calls [`exclude_sharers`].
     Restore,
+    /// The mark of a transaction that has had the turn of this partition: see [`super::turn`].
+    Appending(i64),
 }
 
-fn tag(what: &Creation) -> pg_sys::LOCKTAG {
+pub(super) fn tag(what: &Creation) -> pg_sys::LOCKTAG {
     let mix = |kind: u64, a: u64| (a ^ (kind << 60)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17);
     let key = match *what {
         Creation::Queue(hash) => mix(0, hash),
@@ -72,6 +74,7 @@ fn tag(what: &Creation) -> pg_sys::LOCKTAG {
         Creation::Timers => mix(4, 2),
         Creation::Schedules(tenant) => mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | 0xff),
         Creation::Restore => mix(4, 3),
+        Creation::Appending(pid) => mix(11, pid as u64),
         Creation::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
         Creation::GroupInUse(gid) => mix(15, gid as u64),
         Creation::Count(gid) => mix(6, gid as u64),

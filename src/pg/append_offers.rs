@@ -1,6 +1,6 @@
 //! Lets one transaction store the messages that several sessions push to the same partition (a shared append).
 //!
-//! Only one transaction at a time appends to a partition. If a session finds the partition locked, it **offers** its
+//! This serves partitions whose appends do not overlap. If a session finds the partition locked, it **offers** its
 //! messages to other sessions: it writes them to shared memory. The session that locks the partition next takes the
 //! messages of waiting pushes from shared memory, and writes them together with its own messages. One commit then
 //! stores the messages of many producers, which would otherwise commit one after the other. A transaction that stores
@@ -21,16 +21,17 @@
 //!
 //! ```text
 //! FREE ──offer──► WAITING ──take──► TAKEN ──commit──► DONE ──► FREE
-//!   ▲               │                 └────abort────► RETURNED ─► FREE
-//!   └───withdraw────┘
+//!   ▲               │                 ├────abort────► RETURNED ─► FREE
+//!   └───withdraw────┘                 └──terminate──► ABANDONED ─► FREE
 //! ```
 #![allow(unsafe_code)]
 
+use super::commit_durability::{last_commit, level};
 use super::database;
 use super::latch::{backends, my_slot, set_latch, wait_latch};
 use super::row::Lock;
 use pgrx::pg_sys;
-use std::cell::UnsafeCell;
+use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 /// Maximum total size of the payloads that a push can hand to a concurrent push, to be stored in one commit, in bytes.
@@ -47,6 +48,7 @@ const WAITING: u64 = 1;
 const TAKEN: u64 = 2;
 const DONE: u64 = 3;
 const RETURNED: u64 = 4;
+const ABANDONED: u64 = 5;
 const STATE: u64 = 7;
 
 /// The shared memory in which a session leaves its messages for another session to store. A session copies its messages
@@ -142,12 +144,6 @@ impl Shared {
     }
 }
 
-/// Returns this session's `synchronous_commit` as a number, which is higher for stricter levels.
-fn level() -> i32 {
-    // SAFETY: `synchronous_commit` is a global variable of this process, which has only one thread.
-    unsafe { pg_sys::synchronous_commit }
-}
-
 /// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of a push, such as
 /// `WAITING`. Two partitions can have the same hash, so a waiting push also writes its partition's full id to shared
 /// memory.
@@ -192,6 +188,11 @@ impl PublishedOffer<'_> {
         }
         withdrawn
     }
+
+    /// Leaves taken messages to the session that has taken them, which then frees the slot.
+    fn abandon(&self) -> bool {
+        self.head.compare_exchange(self.tag | TAKEN, self.tag | ABANDONED, SeqCst, SeqCst).is_ok()
+    }
 }
 
 impl Drop for PublishedOffer<'_> {
@@ -211,7 +212,8 @@ impl Drop for PublishedOffer<'_> {
 pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) -> Offer {
     let Some(s) = shared() else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
-    let Some(head) = s.heads.get(n) else { return Offer::Wait };
+    // The slot may still have what an earlier process has abandoned.
+    let Some(head) = s.heads.get(n).filter(|head| head.load(SeqCst) == 0) else { return Offer::Wait };
     let slot = s.slot(n);
     // SAFETY: this backend has not published its `Slot` in shared memory yet, so no other backend reads or writes it.
     unsafe { *slot.messages.get() = *messages };
@@ -231,6 +233,12 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
             // query cancellation while a concurrent push stores this session's messages along with its own, because the
             // client would get an error although its messages are stored.
             TAKEN if locked => std::hint::spin_loop(),
+            // SAFETY: `ProcDiePending` is a global variable of this process, which a signal handler may set.
+            TAKEN if unsafe { (&raw const pg_sys::ProcDiePending).read_volatile() } != 0 && published.abandon() => {
+                // As for a commit that waits for a standby, the client of a terminated session learns no outcome.
+                let message = c"terminating connection due to administrator command";
+                super::error::end_session(pgrx::PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN, message, None)
+            }
             TAKEN => wait_latch(10),
             // Keep trying to lock the partition, unless a concurrent push gets the lock first and stores this session's
             // messages along with its own. When a partition is unlocked, `wake_next` wakes one of the sessions that
@@ -260,6 +268,12 @@ pub struct Taken {
     pub messages: Messages,
 }
 
+thread_local! {
+    /// The slots that this transaction has taken. They need no allocation, so they are given back even without memory.
+    static TAKEN_SLOTS: [Cell<usize>; MAX_OFFERS_PER_APPEND] = const { [const { Cell::new(0) }; MAX_OFFERS_PER_APPEND] };
+    static TAKEN_COUNT: Cell<usize> = const { Cell::new(0) };
+}
+
 /// Returns whether any message, in any partition, is waiting for another session to store it.
 pub fn any() -> bool {
     shared().is_some_and(|s| s.waiting.load(SeqCst) > 0)
@@ -275,17 +289,21 @@ pub fn take(pid: i64) -> Vec<Taken> {
     }
     let tag = tag(pid);
     for (n, head) in s.heads.iter().enumerate() {
-        if taken.len() < MAX_OFFERS_PER_APPEND
+        if TAKEN_COUNT.get() < MAX_OFFERS_PER_APPEND
             && head.compare_exchange(tag | WAITING, tag | TAKEN, SeqCst, SeqCst).is_ok()
         {
             let slot = s.slot(n);
             let is_for_partition =
                 slot.pid.load(SeqCst) == pid && slot.database.load(SeqCst) == database::current().to_u32();
             if !is_for_partition || slot.level.load(SeqCst) > level() {
-                head.store(tag | WAITING, SeqCst);
+                if head.compare_exchange(tag | TAKEN, tag | WAITING, SeqCst, SeqCst).is_err() {
+                    s.waiting.fetch_sub(1, SeqCst);
+                    head.store(0, SeqCst);
+                }
                 continue;
             }
             s.waiting.fetch_sub(1, SeqCst);
+            TAKEN_SLOTS.with(|slots| slots[TAKEN_COUNT.replace(TAKEN_COUNT.get() + 1)].set(n));
             // SAFETY: a session copies its messages into its `Slot` before it sets the state `WAITING`, and does not
             // change the `Slot` while another session reads it (state `TAKEN`).
             taken.push(Taken { slot: n, messages: unsafe { *slot.messages.get() } });
@@ -294,29 +312,24 @@ pub fn take(pid: i64) -> Vec<Taken> {
     taken
 }
 
-/// Another session's messages that this transaction has stored in a partition, and the offset of the first one.
-pub struct Written {
-    slot: usize,
-    offset: i64,
-}
-
 impl Taken {
-    pub fn written(&self, offset: i64) -> Written {
-        Written { slot: self.slot, offset }
+    /// Records the offset of the first message, for the session that has offered it.
+    pub fn set_offset(&self, offset: i64) {
+        if let Some(s) = shared() {
+            s.slot(self.slot).offset.store(offset, SeqCst);
+        }
     }
 }
 
-/// Reports this transaction's commit or rollback to the sessions whose messages it has written.
-pub fn finish(written: &[Written], committed: bool) {
-    let Some(s) = shared() else { return };
-    for w in written {
-        let slot = s.slot(w.slot);
-        slot.offset.store(w.offset, SeqCst);
-        // SAFETY: `XactLastCommitEnd` is a global variable of this process, which has only one thread.
-        slot.lsn.store(unsafe { pg_sys::XactLastCommitEnd }, SeqCst);
-        let head = &s.heads[w.slot];
-        head.store(head.load(SeqCst) & !STATE | if committed { DONE } else { RETURNED }, SeqCst);
-        set_latch(w.slot);
+/// Reports this transaction's commit or rollback to the sessions whose messages it has taken.
+pub(super) fn finish(committed: bool) {
+    for at in 0..TAKEN_COUNT.take() {
+        let (Some(s), n) = (shared(), TAKEN_SLOTS.with(|slots| slots[at].get())) else { return };
+        s.slot(n).lsn.store(last_commit(), SeqCst);
+        let outcome = if committed { DONE } else { RETURNED };
+        let next = |head: u64| Some(if head & STATE == ABANDONED { 0 } else { head & !STATE | outcome });
+        _ = s.heads[n].fetch_update(SeqCst, SeqCst, next);
+        set_latch(n);
     }
 }
 
@@ -330,19 +343,6 @@ pub fn wake_next(partitions: &[i64]) {
         let waiting = tag(pid) | WAITING;
         if let Some(n) = s.heads.iter().position(|h| h.load(SeqCst) == waiting) {
             set_latch(n);
-        }
-    }
-}
-
-/// Waits until the WAL up to position `lsn` is as durable as this session's `synchronous_commit` demands.
-pub fn wait_durable(lsn: u64) {
-    // SAFETY: `XLogFlush` and `SyncRepWaitForLSN` run with interrupts held off, as they do in PostgreSQL's own commit.
-    unsafe {
-        if level() > pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32 {
-            pg_sys::InterruptHoldoffCount += 1;
-            pg_sys::XLogFlush(lsn);
-            pg_sys::SyncRepWaitForLSN(lsn, true);
-            pg_sys::InterruptHoldoffCount -= 1;
         }
     }
 }

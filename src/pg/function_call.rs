@@ -6,7 +6,7 @@ use crate::pg::datum::{RowBuffer, Value};
 use crate::pg::error::raise;
 use crate::pg::function_arguments::Arguments;
 use crate::pg::memory_context::TemporaryContext;
-use crate::pg::{extension_version, transaction};
+use crate::pg::{extension_version, transaction, turn};
 use pgrx::pg_sys::{self, Datum};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub enum Access {
     Nothing,
     Reads,
     Writes,
+    /// Writes, or answers that the work is done already. That answer must be as durable as the work.
+    Confirms,
 }
 
 /// Runs the Rust implementation of a SQL function, and turns a returned `Err` into a PostgreSQL error.
@@ -25,7 +27,7 @@ pub fn run(fcinfo: pg_sys::FunctionCallInfo, access: Access, body: fn(&Call) -> 
             if access != Access::Nothing {
                 extension_version::require_current()?;
             }
-            if access == Access::Writes {
+            if matches!(access, Access::Writes | Access::Confirms) {
                 // Raise an error in a read-only transaction, because the broker bypasses PostgreSQL's executor, which
                 // normally refuses writes in such a transaction.
                 pg_sys::PreventCommandIfReadOnly(c"a data-modifying function of queen".as_ptr());
@@ -34,7 +36,12 @@ pub fn run(fcinfo: pg_sys::FunctionCallInfo, access: Access, body: fn(&Call) -> 
                 // by mistake.
                 pg_sys::PreventCommandIfParallelMode(c"a data-modifying function of queen".as_ptr());
             }
+            // The call may read messages that this transaction has appended.
+            turn::wait_in_transaction();
             transaction::begin_call();
+            if access == Access::Confirms {
+                transaction::note_confirmation();
+            }
             let outcome = body(&Call { fcinfo });
             transaction::end_call();
             outcome

@@ -1,11 +1,11 @@
 //! Scans the indexes of the broker's tables. The caller chooses whether a scan also returns uncommitted rows.
 #![allow(unsafe_code)]
 
-use crate::pg::clock;
 use crate::pg::datum::Value;
-use crate::pg::row::Row;
+use crate::pg::row::{Origin, Row};
 use crate::pg::scan_state::ScanState;
 use crate::pg::table::Table;
+use crate::pg::{clock, transaction};
 use pgrx::pg_sys::{self, Datum};
 use queen_core::parallel::Writer;
 use queen_core::seen_transactions::SeenTransactions;
@@ -248,9 +248,12 @@ impl<'t> Scan<'t> {
         let width = self.table.columns();
         // SAFETY: `slot_getsomeattrs_int` stores a value and a NULL flag for each column in the tuple slot.
         unsafe {
-            pg_sys::slot_getsomeattrs_int(state.slot, width as i32);
+            if ((*state.slot).tts_nvalid as usize) < width {
+                pg_sys::slot_getsomeattrs_int(state.slot, width as i32);
+            }
             Row {
                 tid: (*state.slot).tts_tid,
+                origin: Origin::of((*(*state.slot.cast::<pg_sys::BufferHeapTupleTableSlot>()).base.tuple).t_data),
                 values: std::slice::from_raw_parts((*state.slot).tts_values, width),
                 nulls: std::slice::from_raw_parts((*state.slot).tts_isnull, width),
             }
@@ -264,6 +267,18 @@ impl<'t> Scan<'t> {
     /// Returns the next row in descending index order, beginning with the last row in the range of the scan.
     pub fn backward(&mut self) -> Option<Row<'_>> {
         self.step(pg_sys::ScanDirection::BackwardScanDirection)
+    }
+
+    /// Returns the row that the scan has returned last.
+    pub fn current(&self) -> Option<Row<'_>> {
+        let state = self.state.as_ref()?;
+        // SAFETY: the slot has a row unless it is marked as empty.
+        unsafe { (u32::from((*state.slot).tts_flags) & pg_sys::TTS_FLAG_EMPTY == 0).then(|| self.row(state)) }
+    }
+
+    /// Returns the other transaction that has inserted the current row, if that has not ended.
+    pub fn open_writer(&self) -> Option<InProgress> {
+        self.in_progress().filter(|other| matches!(other, InProgress::Insert(_)))
     }
 
     /// Returns the next version in the current row's HOT chain, if another transaction is updating that row. Requires
@@ -330,17 +345,9 @@ impl<'t> Scan<'t> {
 
     /// Returns the current row's `xmin` if it belongs to this transaction or one of its subtransactions.
     fn own_writer(&self) -> Option<pg_sys::TransactionId> {
-        let slot = self.state.as_ref()?.slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
-        // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`, and the scan has just
-        // stored a row in the slot.
-        unsafe {
-            let header = (*(*slot).base.tuple).t_data;
-            let xmin = (*header).t_choice.t_heap.t_xmin;
-            // Ignore the `xmin` of a frozen row, because a newer transaction may have the same XID.
-            let frozen = (pg_sys::HEAP_XMIN_COMMITTED | pg_sys::HEAP_XMIN_INVALID) as u16;
-            let is_frozen = (*header).t_infomask & frozen == frozen;
-            (!is_frozen && pg_sys::TransactionIdIsCurrentTransactionId(xmin)).then_some(xmin)
-        }
+        let xmin = self.current()?.origin.writer()?;
+        // SAFETY: `TransactionIdIsCurrentTransactionId` only reads the state of this backend.
+        unsafe { pg_sys::TransactionIdIsCurrentTransactionId(xmin) }.then_some(xmin)
     }
 }
 
@@ -356,10 +363,7 @@ impl InProgress {
     /// other, PostgreSQL detects the deadlock.
     pub fn wait(self) {
         let (InProgress::Insert(xid) | InProgress::Delete(xid)) = self;
-        // SAFETY: `XactLockTableWait` accepts null for the table and the row, which it uses only in error messages.
-        unsafe {
-            pg_sys::XactLockTableWait(xid, std::ptr::null_mut(), std::ptr::null_mut(), pg_sys::XLTW_Oper::XLTW_None)
-        }
+        transaction::wait_for(xid);
     }
 }
 

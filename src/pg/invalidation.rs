@@ -30,7 +30,7 @@ pub fn list_generation() -> u64 {
 pub fn list_changed() {
     CREATED_OR_DROPPED.fetch_add(1, Relaxed);
     // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
-    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[SUBSCRIPTION].oid(0)) }
+    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[SUBSCRIPTION].oid()) }
 }
 
 /// Counts how often this backend was notified that `queen.compatible_release` may have changed.
@@ -47,7 +47,7 @@ pub fn compatibility_generation() -> u64 {
 pub fn compatibility_changed() {
     COMPATIBILITY_GENERATION.fetch_add(1, Relaxed);
     // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
-    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[COMPATIBLE_RELEASE].oid(0)) }
+    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[COMPATIBLE_RELEASE].oid()) }
 }
 
 unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
@@ -70,12 +70,12 @@ unsafe extern "C-unwind" fn on_relcache(_arg: Datum, relid: Oid) {
 pub fn queues_changed() {
     QUEUE_GENERATION.fetch_add(1, Relaxed);
     // SAFETY: `CacheInvalidateRelcacheByRelid` gets the oid of an existing table of this extension.
-    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[QUEUE].oid(0)) }
+    unsafe { pg_sys::CacheInvalidateRelcacheByRelid(LAYOUTS[QUEUE].oid()) }
 }
 
 /// Raises [`queue_generation`] in every backend now, whether this transaction commits or not.
 pub fn queues_changed_at_once() {
-    let (id, table) = (pg_sys::SHAREDINVALRELCACHE_ID as i8, LAYOUTS[QUEUE].oid(0));
+    let (id, table) = (pg_sys::SHAREDINVALRELCACHE_ID as i8, LAYOUTS[QUEUE].oid());
     let rc = pg_sys::SharedInvalRelcacheMsg { id, dbId: database::current(), relId: table };
     // SAFETY: PostgreSQL copies the message, and a backend may be told at any time to read a table's definition again.
     unsafe { pg_sys::SendSharedInvalidMessages(&pg_sys::SharedInvalidationMessage { rc }, 1) }

@@ -4,7 +4,7 @@
 use pgrx::pg_sys;
 
 /// A temporary memory context, whose parent is the memory context that was current when this value was created.
-pub(super) struct TemporaryContext(pg_sys::MemoryContext);
+pub struct TemporaryContext(pg_sys::MemoryContext);
 
 impl TemporaryContext {
     pub fn new() -> TemporaryContext {

@@ -35,9 +35,37 @@ pub enum Lock {
     Gone,
 }
 
+/// Which transaction has written a row.
+#[derive(Clone, Copy)]
+pub struct Origin {
+    xmin: pg_sys::TransactionId,
+    flags: u16,
+}
+
+impl Origin {
+    /// # Safety
+    /// `header` must point to a row of a pinned page.
+    pub(super) unsafe fn of(header: pg_sys::HeapTupleHeader) -> Self {
+        // SAFETY: the caller guarantees the pointer.
+        unsafe { Self { xmin: (*header).t_choice.t_heap.t_xmin, flags: (*header).t_infomask } }
+    }
+
+    /// Returns `None` for a frozen row, whose transaction id a newer transaction may have.
+    pub(super) fn writer(self) -> Option<pg_sys::TransactionId> {
+        let frozen = (pg_sys::HEAP_XMIN_COMMITTED | pg_sys::HEAP_XMIN_INVALID) as u16;
+        (self.flags & frozen != frozen).then_some(self.xmin)
+    }
+
+    /// Returns the writer, unless PostgreSQL has marked the row as committed.
+    pub(super) fn unconfirmed_writer(self) -> Option<pg_sys::TransactionId> {
+        (self.flags & pg_sys::HEAP_XMIN_COMMITTED as u16 == 0).then_some(self.xmin)
+    }
+}
+
 /// One row of an index scan, valid until the scan reads the next row. The methods of `Row` count columns from 0.
 pub struct Row<'s> {
     pub tid: Tid,
+    pub origin: Origin,
     pub(super) values: &'s [Datum],
     pub(super) nulls: &'s [bool],
 }
@@ -77,6 +105,12 @@ impl<'s> Row<'s> {
     }
     pub fn opt_bytes(&self, column: usize) -> Option<&'s [u8]> {
         (!self.nulls[column]).then(|| self.bytes(column))
+    }
+    /// Returns a bytea value, or `None` if it is stored in TOAST, where that of an uncommitted row can vanish.
+    pub fn inline_bytes(&self, column: usize) -> Option<&'s [u8]> {
+        // SAFETY: callers pass the number of a bytea column that is not NULL, and the index scan pins the row's page.
+        let is_external = unsafe { pgrx::varlena::varatt_is_1b_e(self.values[column].cast_mut_ptr()) };
+        (!is_external).then(|| self.bytes(column))
     }
     /// Copies a bytea or text value, and frees the memory that PostgreSQL has allocated to read it from TOAST. Prefer
     /// `copy_bytes()` for long values, because `bytes()` leaves the detoasted value in the current memory context.

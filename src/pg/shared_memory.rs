@@ -3,7 +3,9 @@
 //! data that must survive a crash.
 #![allow(unsafe_code)]
 
-use crate::pg::{append_offers, change_log, consumer_times, hint_times, rollback_times, schedule, waiters};
+use crate::pg::{
+    append_offers, change_log, consumer_times, early_release, hint_times, rollback_times, schedule, waiters,
+};
 use pgrx::pg_sys;
 
 static mut NEXT_REQUEST: pg_sys::shmem_request_hook_type = None;
@@ -37,6 +39,7 @@ unsafe extern "C-unwind" fn request() {
                 + consumer_times::size()
                 + hint_times::size()
                 + append_offers::size()
+                + early_release::SIZE
                 + schedule::size()
                 + rollback_times::size()
                 + 1024,
@@ -56,6 +59,7 @@ unsafe extern "C-unwind" fn startup() {
         consumer_times::attach(area(c"queen consumers", consumer_times::size()));
         hint_times::attach(area(c"queen hints", hint_times::size()));
         append_offers::attach(area(c"queen shared appends", append_offers::size()));
+        early_release::attach(area(c"queen early releases", early_release::SIZE));
         schedule::attach(area(c"queen schedule", schedule::size()));
         rollback_times::attach(area(c"queen rollbacks", rollback_times::size()));
     }

@@ -8,6 +8,7 @@ use crate::pg::direct_writer::DirectWriter;
 use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use crate::pg::scan_state::ScanState;
 use crate::pg::table_layout::{LAYOUTS, Layout};
+use crate::pg::table_shape;
 use crate::pg::table_writer::{Insertion, TableWriter, has_row_triggers, refuse_unsupported};
 use pgrx::pg_sys::{self, Datum};
 use std::cell::{OnceCell, RefCell};
@@ -38,12 +39,15 @@ impl Table {
         unsafe {
             let mut rel: pg_sys::Relation = std::ptr::null_mut();
             while rel.is_null() {
-                rel = pg_sys::try_table_open(layout.oid(0), pg_sys::RowExclusiveLock as pg_sys::LOCKMODE);
+                rel = pg_sys::try_table_open(layout.oid(), pg_sys::RowExclusiveLock as pg_sys::LOCKMODE);
                 if rel.is_null() {
                     // The extension was dropped while this transaction waited to lock one of its tables. Search for the
                     // table again, because the extension may have been created again.
-                    layout.forget_oid();
+                    layout.forget_oids();
                 }
+            }
+            if let Some(problem) = table_shape::of_table(rel, layout) {
+                problem.raise();
             }
             let columns = (*(*rel).rd_att).natts as usize;
             Table {
@@ -60,8 +64,9 @@ impl Table {
 
     pub(super) fn index(&self, n: usize) -> pg_sys::Relation {
         *self.indexes[n].get_or_init(|| {
-            // SAFETY: the table is open and locked, so its indexes cannot be dropped.
-            unsafe { pg_sys::index_open(self.layout.oid(n + 1), INDEX_LOCK) }
+            // SAFETY: the table is open and locked.
+            unsafe { table_shape::open_index(self.rel, self.layout, n, INDEX_LOCK) }
+                .unwrap_or_else(|problem| problem.raise())
         })
     }
 
@@ -81,7 +86,7 @@ impl Table {
             let indexes: Vec<_> = (0..self.indexes.len()).map(|n| self.index(n)).collect();
             // SAFETY: the table and its indexes stay open and locked until this `Table` is dropped.
             unsafe {
-                refuse_unsupported(self.rel, self.layout.columns);
+                refuse_unsupported(self.rel, self.layout.types.len());
                 DirectWriter::new(self.rel, &indexes)
             }
         };
@@ -91,7 +96,7 @@ impl Table {
     fn writer(&self) -> &TableWriter {
         // SAFETY: the table stays open and locked as long as its `TableWriter` exists, because `Table::drop` drops the
         // writer before it closes the table.
-        self.writer.get_or_init(|| unsafe { TableWriter::open(self.rel, self.layout.columns) })
+        self.writer.get_or_init(|| unsafe { TableWriter::open(self.rel, self.layout.types.len()) })
     }
 
     /// Inserts a row. Raises the error 23505 if a unique index already has the row's key, as in SQL. No write may break
@@ -108,14 +113,23 @@ impl Table {
 
     /// Replaces a row that no other transaction can change meanwhile. Any column may differ.
     pub fn replace(&self, tid: Tid, row: &[Value<'_>]) {
-        let Some(direct) = self.direct() else {
-            self.insert_next_state(row);
-            return self.delete(tid);
-        };
+        if self.direct().is_some() {
+            return self.update(tid, row);
+        }
+        self.insert_next_state(row);
+        self.delete(tid);
+    }
+
+    /// Updates a row that this transaction has locked, so that foreign keys and triggers see an update.
+    pub fn update(&self, tid: Tid, row: &[Value<'_>]) {
+        let direct = self.direct();
         // SAFETY: callers pass a row of this table, and values with the types of the table's columns.
         self.with_values(row, |values| unsafe {
             pg_sys::CommandCounterIncrement();
-            direct.update(tid, direct.row(values));
+            match direct {
+                Some(direct) => direct.update(tid, direct.row(values)),
+                None => self.writer().update(tid, values),
+            }
         });
     }
 
@@ -157,7 +171,7 @@ impl Table {
 
     fn with_values<T>(&self, row: &[Value<'_>], write: impl FnOnce(&[Option<Datum>]) -> T) -> T {
         assert!(
-            (self.layout.columns..=self.columns.max(self.layout.columns)).contains(&row.len()),
+            (self.layout.types.len()..=self.columns.max(self.layout.types.len())).contains(&row.len()),
             "queen.{}: wrong number of values",
             self.layout.name.to_string_lossy()
         );
@@ -268,12 +282,15 @@ impl Table {
         self.columns
     }
 
-    /// Returns the position, from 0, of the column of type text with this name.
-    pub fn position_of_text(&self, name: &std::ffi::CStr) -> Option<usize> {
+    /// Returns the position, from 0, of the column with this name and type, behind those of the layout.
+    pub fn position_of(&self, name: &std::ffi::CStr, type_oid: pg_sys::Oid) -> Option<usize> {
         // SAFETY: the table is open, so its tuple descriptor lives, and the name of a column ends with NUL.
         unsafe {
-            pgrx::PgTupleDesc::from_pg_unchecked((*self.rel).rd_att).iter().position(|column| {
-                column.atttypid == pg_sys::TEXTOID && std::ffi::CStr::from_ptr(column.attname.data.as_ptr()) == name
+            let descriptor = pgrx::PgTupleDesc::from_pg_unchecked((*self.rel).rd_att);
+            (self.layout.types.len()..self.columns).find(|&n| {
+                descriptor.get(n).is_some_and(|column| {
+                    column.atttypid == type_oid && std::ffi::CStr::from_ptr(column.attname.data.as_ptr()) == name
+                })
             })
         }
     }
@@ -360,10 +377,14 @@ macro_rules! tables {
 
 impl Tables {
     /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
-    /// other sessions wait for it to store their messages along with its own.
-    pub fn lock_for_append(&self) {
+    /// other sessions wait for it to store their messages along with its own. Returns `false` if a trigger could.
+    pub fn lock_for_append(&self) -> bool {
         for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
             let table = written.borrow();
+            // SAFETY: the table is open.
+            if unsafe { has_row_triggers(table.rel) } {
+                return false;
+            }
             if table.direct().is_none() {
                 table.writer();
             }
@@ -371,6 +392,13 @@ impl Tables {
         for read in [self.queue(), self.trimmed(), self.subscription(), self.cursor(), self.parallel_cursor()] {
             read.borrow().index(0);
         }
+        true
+    }
+
+    /// Opens what every append needs, so that it holds its partition for less time.
+    pub fn open_for_append(&self) {
+        self.segment().borrow().direct();
+        self.subscription().borrow().index(0);
     }
 
     tables! {

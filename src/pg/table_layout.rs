@@ -2,27 +2,31 @@
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys::{self, Datum, Oid};
+use pgrx::pg_sys::{BOOLOID as BOOL, BYTEAOID as BYTEA, INT4OID as INT4, INT8OID as INT8};
+use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
 pub struct Layout {
     pub name: &'static CStr,
-    pub columns: usize,
+    /// The types of the columns that the library reads by position. It finds later ones by name, because an update may
+    /// have added them behind an administrator's columns.
+    pub types: &'static [Oid],
     pub indexes: &'static [&'static CStr],
     /// Cached oids of the table and its indexes, each 0 until it has been looked up in the catalog.
     oids: [AtomicU32; 6],
 }
 
-const fn layout(name: &'static CStr, columns: usize, indexes: &'static [&'static CStr]) -> Layout {
-    Layout { name, columns, indexes, oids: [const { AtomicU32::new(0) }; 6] }
+const fn layout(name: &'static CStr, types: &'static [Oid], indexes: &'static [&'static CStr]) -> Layout {
+    Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
 pub static LAYOUTS: [Layout; 19] = [
-    layout(c"queue", 5, &[c"queue_tenant_name_key", c"queue_pkey"]),
+    layout(c"queue", &[INT8, UUID, TEXT, TIME, TEXT], &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
-        5,
+        &[INT8, INT8, TEXT, UUID, TIME],
         &[
             c"partition_qid_name_key",
             c"partition_pkey",
@@ -31,16 +35,27 @@ pub static LAYOUTS: [Layout; 19] = [
             c"partition_tag_idx",
         ],
     ),
-    layout(c"segment", 5, &[c"segment_pkey"]),
-    layout(c"trimmed", 2, &[c"trimmed_pid_upto_idx"]),
-    layout(c"transaction_id", 3, &[c"transaction_id_pid_hash_idx"]),
-    layout(c"subscription", 11, &[c"subscription_qid_name_key", c"subscription_pkey"]),
-    layout(c"cursor", 13, &[c"cursor_pkey", c"cursor_indexed_lease_id_idx"]),
-    layout(c"ready", 3, &[c"ready_gid_due_at_pid_idx"]),
-    layout(c"dropped_duplicate", 2, &[c"dropped_duplicate_qid_idx"]),
+    layout(c"segment", &[INT8, INT8, INT4, TIME, BYTEA], &[c"segment_pkey"]),
+    layout(c"trimmed", &[INT8, INT8], &[c"trimmed_pid_upto_idx"]),
+    layout(c"transaction_id", &[INT8, INT8, INT8], &[c"transaction_id_pid_hash_idx"]),
+    layout(
+        c"subscription",
+        &[INT8, INT8, TEXT, BOOL, TEXT, TIME, TIME, BOOL, TIME, TEXT, TIME],
+        &[c"subscription_qid_name_key", c"subscription_pkey"],
+    ),
+    layout(
+        c"cursor",
+        &[INT8, INT8, INT8, INT8, INT4, UUID, INT8, TIME, BYTEA, TIME, TIME, TIME, UUID],
+        &[c"cursor_pkey", c"cursor_indexed_lease_id_idx"],
+    ),
+    layout(c"ready", &[INT8, TIME, INT8], &[c"ready_gid_due_at_pid_idx"]),
+    layout(c"dropped_duplicate", &[INT8, INT8], &[c"dropped_duplicate_qid_idx"]),
     layout(
         c"dead_letter_record",
-        35,
+        &[
+            UUID, UUID, INT8, TEXT, TEXT, UUID, TEXT, INT8, UUID, TEXT, BYTEA, BYTEA, UUID, TEXT, TEXT, TEXT, INT4,
+            TIME, TIME, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, INT4, TEXT, TEXT, TEXT, TEXT, INT4, INT8, UUID,
+        ],
         &[
             c"dead_letter_record_message_key",
             c"dead_letter_record_pkey",
@@ -48,15 +63,23 @@ pub static LAYOUTS: [Layout; 19] = [
             c"dead_letter_record_kind_idx",
         ],
     ),
-    layout(c"dlq_tally_filed", 13, &[]),
-    layout(c"parallel_cursor", 6, &[c"parallel_cursor_gid_pid_seq_idx"]),
-    layout(c"delivery", 10, &[c"delivery_partition_idx", c"delivery_lease_idx"]),
-    layout(c"compatible_release", 1, &[c"compatible_release_idx"]),
-    layout(c"group_activity", 2, &[c"group_activity_gid_at_idx"]),
-    layout(c"first_wait", 4, &[c"first_wait_group_idx"]),
-    layout(c"failed_attempt", 8, &[c"failed_attempt_message_idx"]),
-    layout(c"worker_report", 11, &[c"worker_report_name_idx"]),
-    layout(c"rate_window", 5, &[c"rate_window_gid_total_idx"]),
+    layout(c"dlq_tally_filed", &[UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], &[]),
+    layout(c"parallel_cursor", &[INT8, INT8, INT8, INT8, BYTEA, INT8], &[c"parallel_cursor_gid_pid_seq_idx"]),
+    layout(
+        c"delivery",
+        &[INT8, INT8, TIME, INT8, INT8, UUID, INT4, INT4, INT4, TIME],
+        &[c"delivery_partition_idx", c"delivery_lease_idx"],
+    ),
+    layout(c"compatible_release", &[TEXT], &[c"compatible_release_idx"]),
+    layout(c"group_activity", &[INT8, TIME], &[c"group_activity_gid_at_idx"]),
+    layout(c"first_wait", &[UUID, TEXT, TEXT, TIME], &[c"first_wait_group_idx"]),
+    layout(c"failed_attempt", &[INT8, INT8, INT8, TIME, INT8, TEXT, TEXT, TEXT], &[c"failed_attempt_message_idx"]),
+    layout(
+        c"worker_report",
+        &[UUID, TIME, TIME, TEXT, TEXT, BOOL, INT4, INT4, TEXT, TEXT, TEXT],
+        &[c"worker_report_name_idx"],
+    ),
+    layout(c"rate_window", &[INT8, INT8, INT8, TIME, INT8], &[c"rate_window_gid_total_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].
@@ -67,9 +90,7 @@ pub const COMPATIBLE_RELEASE: usize = 13;
 
 /// Clears the cached oids when the catalog `pg_class` changes, because the extension may have been created again.
 unsafe extern "C-unwind" fn forget_oids(_arg: Datum, _cache: std::ffi::c_int, _hash: u32) {
-    for oid in LAYOUTS.iter().flat_map(|l| &l.oids) {
-        oid.store(0, Relaxed);
-    }
+    LAYOUTS.iter().for_each(Layout::forget_oids);
 }
 
 /// When the library is loaded, registers the callback that clears the cached oids of tables and indexes.
@@ -82,14 +103,23 @@ pub fn register() {
 }
 
 impl Layout {
-    /// Returns the oid of the table if `n` is 0, and otherwise the oid of `indexes[n - 1]`.
-    pub fn oid(&self, n: usize) -> Oid {
-        let known = self.oids[n].load(Relaxed);
+    /// Returns the oid of the table.
+    pub fn oid(&self) -> Oid {
+        self.cached(0, || oid_of(self.name))
+    }
+
+    /// Returns the oid of `indexes[n]`, or `None` if that index is missing.
+    pub fn index_oid(&self, n: usize) -> Option<Oid> {
+        Some(self.cached(n + 1, || find_oid(self.indexes[n]))).filter(|&oid| oid != Oid::INVALID)
+    }
+
+    fn cached(&self, place: usize, find: impl FnOnce() -> Oid) -> Oid {
+        let known = self.oids[place].load(Relaxed);
         if known != 0 {
             return Oid::from(known);
         }
-        let oid = oid_of(if n == 0 { self.name } else { self.indexes[n - 1] });
-        self.oids[n].store(oid.to_u32(), Relaxed);
+        let oid = find();
+        self.oids[place].store(oid.to_u32(), Relaxed);
         oid
     }
 
@@ -98,8 +128,8 @@ impl Layout {
         self.oids[0].load(Relaxed)
     }
 
-    pub fn forget_oid(&self) {
-        self.oids[0].store(0, Relaxed);
+    pub fn forget_oids(&self) {
+        self.oids.iter().for_each(|oid| oid.store(0, Relaxed));
     }
 }
 
@@ -112,10 +142,14 @@ fn schema() -> Oid {
     oid
 }
 
-/// Returns the oid of a table, index or sequence of the extension.
-fn oid_of(name: &CStr) -> Oid {
+fn find_oid(name: &CStr) -> Oid {
     // SAFETY: `get_relname_relid` only searches the catalog.
-    let oid = unsafe { pg_sys::get_relname_relid(name.as_ptr(), schema()) };
+    unsafe { pg_sys::get_relname_relid(name.as_ptr(), schema()) }
+}
+
+/// Returns the oid of a table or sequence of the extension.
+fn oid_of(name: &CStr) -> Oid {
+    let oid = find_oid(name);
     if oid == Oid::INVALID {
         pgrx::error!(
             "relation queen.{} does not exist: the extension was dropped, or is just being created",

@@ -3,10 +3,10 @@
 #![allow(unsafe_code)]
 
 use crate::pg::row::Tid;
+use crate::pg::table_shape::Problem;
 use crate::pg::transaction;
-use pgrx::pg_sys::panic::ErrorReport;
 use pgrx::pg_sys::{self, Datum};
-use pgrx::{PgList, PgLogLevel, PgSqlErrorCode, PgTupleDesc};
+use pgrx::{PgList, PgTupleDesc};
 use std::ffi::{CStr, c_char};
 
 /// How an insert treats an existing row with the same key.
@@ -90,7 +90,7 @@ impl TableWriter {
         }
     }
 
-    /// Updates a row. The caller has locked the row at `tid`, and has checked that the table has no row triggers.
+    /// Updates a row that the caller has locked. Fires no trigger that names columns, as in `AFTER UPDATE OF name`.
     ///
     /// # Safety
     /// `tid` must be a row of this table, and `values` must have the types of its columns.
@@ -104,10 +104,29 @@ impl TableWriter {
             pg_sys::simple_table_tuple_update((*self.relation).ri_RelationDesc, &mut tid, slot, snapshot, &mut indexes);
             // An update that was not HOT needs new index entries. An update cannot be HOT if other transactions have
             // filled the row's page, or if an administrator has indexed a changed column.
-            match indexes as u32 {
-                0 => {}
-                TU_SUMMARIZING => _ = self.insert_index_entries(true, Indexes::Summarizing),
-                _ => _ = self.insert_index_entries(true, Indexes::All),
+            let recheck = match indexes as u32 {
+                0 => std::ptr::null_mut(),
+                TU_SUMMARIZING => self.insert_index_entries(true, Indexes::Summarizing),
+                _ => self.insert_index_entries(true, Indexes::All),
+            };
+            let triggers = (*self.relation).ri_TrigDesc;
+            if !triggers.is_null() && (*triggers).trig_update_after_row {
+                let (no_partition, no_row, transitions) =
+                    (std::ptr::null_mut(), std::ptr::null_mut(), std::ptr::null_mut());
+                self.fire(|| {
+                    pg_sys::ExecARUpdateTriggers(
+                        self.estate,
+                        self.relation,
+                        no_partition,
+                        no_partition,
+                        &mut tid,
+                        no_row,
+                        slot,
+                        recheck,
+                        transitions,
+                        false,
+                    );
+                });
             }
         }
     }
@@ -188,9 +207,7 @@ impl TableWriter {
 
     /// Runs a closure that collects `AFTER` trigger events, and then fires the triggers.
     fn fire(&self, queue: impl FnOnce()) {
-        // A trigger on queen's tables can write application data, which must stay invisible until it is durable, so
-        // turn off the optimisation that releases locks before the commit is on disk.
-        transaction::note_foreign_write();
+        transaction::note_trigger();
         // SAFETY: these calls begin and end the collection of trigger events, as PostgreSQL's executor does for each
         // statement.
         unsafe {
@@ -293,10 +310,7 @@ pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize)
 }
 
 fn refuse(message: String, hint: String) -> ! {
-    ErrorReport::new(PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE, message, "queen")
-        .set_hint(hint)
-        .report(PgLogLevel::ERROR);
-    unreachable!("an ERROR does not return")
+    Problem { text: message, remedy: hint }.raise()
 }
 
 /// # Safety

@@ -1,21 +1,6 @@
 //! Records facts about the running transaction, such as whether it has appended messages to a partition. When the
-//! transaction ends, this module runs the broker's [`Callbacks`], decides whether the commit waits for the disk, and
-//! wakes waiting consumers.
-//!
-//! **Early lock release.** PostgreSQL normally holds locks until the commit record is on disk. Each push locks its
-//! partition, so with a normal commit, producers wait for each other's disk writes. If a partition is contended, a
-//! transaction that pushes releases its locks before its commit record is on disk. A producer still gets its response
-//! only after the commit record is on disk. Releasing locks early is safe because the WAL is written in order: a
-//! consumer's commit cannot reach the disk before the push that it has read. A push keeps its locks until its commit is
-//! on disk in three cases:
-//! - The push has not lately met other pushes, so probably no session would gain from a release before the commit is on
-//!   disk.
-//! - The transaction has also written application data, which must stay invisible until it is durable.
-//! - The commit of the push has to wait for a synchronous standby. Releasing locks before the standby has confirmed
-//!   could let consumers get a message that a failover loses.
-//!
-//! **Pops.** If a transaction has only leased messages to a consumer, its commit does not wait for the disk. If a crash
-//! loses the commit of a pop, the popped messages are delivered again.
+//! transaction ends, this module runs the broker's [`Callbacks`], decides whether the commit waits for the disk (see
+//! [`commit_durability`]), passes on its [`turn`]s, and wakes waiting consumers.
 //!
 //! **Other libraries.** PostgreSQL runs commit callbacks in reverse order of registration. A library that precedes
 //! `queen` in `shared_preload_libraries` can still abort a commit after queen's callback. If a push can fail after
@@ -25,7 +10,8 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
-use crate::pg::{append_offers, change_log, clock, error, schedule, waiters};
+use crate::pg::{append_offers, change_log, clock, commit_durability, early_release, error, out_of_memory};
+use crate::pg::{schedule, statement_snapshot, turn, waiters};
 use pgrx::pg_sys;
 use std::cell::RefCell;
 use std::ffi::c_void;
@@ -68,9 +54,12 @@ struct State {
     must_be_durable: bool,
     /// The number of locks that this transaction has taken to keep queues from being dropped.
     queue_locks: usize,
+    /// Whether a call has answered that something is done already, perhaps without writing.
+    has_confirmed: bool,
+    /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
+    has_triggers: bool,
+    /// The partitions for which other sessions may offer their messages.
     partitions: Vec<i64>,
-    /// The messages that this transaction has appended on behalf of sessions that were waiting for the same partition.
-    written: Vec<append_offers::Written>,
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(i64, usize)>,
     /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
@@ -79,6 +68,12 @@ struct State {
     flush_later: bool,
     /// The session's original `synchronous_commit`, if this module has changed it for this commit.
     saved_level: Option<i32>,
+}
+
+impl State {
+    fn has_written_other_data(&self) -> bool {
+        self.has_foreign_writes || wal_records() != self.wal_records_seen
+    }
 }
 
 thread_local! {
@@ -117,14 +112,10 @@ pub fn end_call() {
 pub fn note_append(pid: i64) {
     with(|s| {
         s.has_appended = true;
-        s.partitions.push(pid);
+        if s.partitions.last() != Some(&pid) && !turn::has(pid) {
+            s.partitions.push(pid);
+        }
     });
-}
-
-/// Records that this transaction has appended the messages of a session that waited for the same partition's lock, so
-/// that it notifies that session when it ends.
-pub fn note_append_for(written: append_offers::Written) {
-    with(|s| s.written.push(written));
 }
 
 /// Returns whether the client has started a transaction block, which can stay open after the current statement.
@@ -248,9 +239,29 @@ pub fn require_durable() {
     with(|s| s.must_be_durable = true);
 }
 
-/// Records that code outside the broker has written data, which must stay invisible until the commit is on disk.
-pub fn note_foreign_write() {
-    with(|s| s.has_foreign_writes = true);
+/// Makes the commit as durable as one that has written, because the caller was told that something is done already.
+pub fn note_confirmation() {
+    with(|s| s.has_confirmed = true);
+}
+
+/// Records a trigger on a table of queen. It can write the application's data, which must stay invisible until the commit
+/// is on disk.
+pub(super) fn note_trigger() {
+    with(|s| (s.has_foreign_writes, s.has_triggers) = (true, true));
+}
+
+/// Fires the deferred triggers of rows that queen has written during the commit, after PostgreSQL has fired its own.
+pub fn fire_deferred_triggers() {
+    if with(|s| std::mem::take(&mut s.has_triggers)) {
+        // SAFETY: callers run just before the commit, outside of any query.
+        unsafe { pg_sys::AfterTriggerFireDeferred() };
+    }
+}
+
+/// Waits until another transaction has ended. If two wait for each other, PostgreSQL detects the deadlock.
+pub(super) fn wait_for(xid: pg_sys::TransactionId) {
+    // SAFETY: `XactLockTableWait` accepts null for the table and the row, which it uses only in error messages.
+    unsafe { pg_sys::XactLockTableWait(xid, std::ptr::null_mut(), std::ptr::null_mut(), pg_sys::XLTW_Oper::XLTW_None) }
 }
 
 /// Wakes all waiting consumers of queue `qid` after the transaction has committed.
@@ -314,16 +325,28 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
+        _ if out_of_memory::has_happened() => {
+            append_offers::finish(false);
+            early_release::end();
+        }
         XACT_EVENT_PRE_COMMIT => guarded(|| {
             (callbacks.before_commit)()?;
-            choose_commit(callbacks.early_lock_release);
+            if with(|s| s.active) {
+                pass_on_turns();
+                choose_commit(callbacks.early_lock_release);
+            }
             Ok(())
         }),
-        XACT_EVENT_PRE_PREPARE => guarded(callbacks.before_prepare),
+        XACT_EVENT_PRE_PREPARE => guarded(|| {
+            (callbacks.before_prepare)()?;
+            turn::wait_in_transaction();
+            Ok(())
+        }),
         XACT_EVENT_COMMIT => {
             flush_for_others();
+            append_offers::finish(true);
+            turn::end_transaction(true);
             with(|s| {
-                append_offers::finish(&s.written, true);
                 append_offers::wake_next(&s.partitions);
                 if s.active {
                     schedule::committed(s.worker_due_at);
@@ -333,11 +356,13 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
         }
         XACT_EVENT_ABORT | XACT_EVENT_PREPARE => {
             (callbacks.rolled_back)();
+            append_offers::finish(false);
+            early_release::end();
+            turn::end_transaction(false);
             with(|s| {
                 restore(s);
                 s.flush_later = false;
                 s.wake.clear();
-                append_offers::finish(&s.written, false);
                 append_offers::wake_next(&s.partitions);
                 // `COMMIT PREPARED` runs no callback, so the worker is told now, and watches for it.
                 if event == XACT_EVENT_PREPARE && s.worker_due_at.is_some() {
@@ -354,6 +379,7 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
 /// commit record.
 fn end(callbacks: &Callbacks) {
     (callbacks.ended)();
+    statement_snapshot::end_transaction();
     with(|s| *s = State { flush_later: s.flush_later, wake: std::mem::take(&mut s.wake), ..State::default() });
 }
 
@@ -371,37 +397,39 @@ pub fn run_at_end<T>(work: impl FnOnce() -> T) -> T {
     outcome
 }
 
+/// Lets the next appends begin. A serializable transaction that has written the application's data keeps its turns,
+/// because it often fails after this point, and would leave a hole.
+fn pass_on_turns() {
+    // SAFETY: `XactIsoLevel` is a global variable of this process, which has only one thread.
+    let is_serializable = unsafe { pg_sys::XactIsoLevel == pg_sys::XACT_SERIALIZABLE as i32 };
+    if !(is_serializable && with(|s| s.has_written_other_data())) {
+        turn::pass_on();
+    }
+}
+
 /// Chooses when the commit record is flushed: before releasing the locks (as usual), right after releasing them, or
 /// later in the background.
 fn choose_commit(early_lock_release: fn() -> bool) {
+    if !commit_durability::is_synchronous() {
+        return;
+    }
     with(|s| {
-        if !s.active || s.has_foreign_writes || wal_records() != s.wal_records_seen {
+        let has_written_other_data = s.has_written_other_data();
+        if s.has_confirmed {
+            commit_durability::force_commit_record();
+            s.wal_records_seen = wal_records();
+        }
+        let durable = s.has_appended || s.must_be_durable || s.has_confirmed;
+        let early = s.has_appended && s.is_contended && early_lock_release() && !commit_durability::waits_for_standby();
+        if has_written_other_data || (durable && !early) {
             return;
         }
-        // SAFETY: `synchronous_commit` is a global variable of this process, which has only one thread. The function
-        // `restore` resets `synchronous_commit` at the end of this transaction.
-        unsafe {
-            let level = pg_sys::synchronous_commit;
-            if level == pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32 {
-                return;
-            }
-            let durable = s.has_appended || s.must_be_durable;
-            let early = s.has_appended && s.is_contended && early_lock_release() && !waits_for_standby(level);
-            if durable && !early {
-                return;
-            }
-            s.flush_later = durable;
-            s.saved_level = Some(level);
-            pg_sys::synchronous_commit = pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_OFF as i32;
+        if early {
+            early_release::begin();
         }
+        s.flush_later = early;
+        s.saved_level = Some(commit_durability::make_asynchronous());
     });
-}
-
-/// Returns whether a commit waits for a synchronous standby if `synchronous_commit` has the value `level`.
-fn waits_for_standby(level: i32) -> bool {
-    // SAFETY: `SyncRepStandbyNames` is NULL or a C string.
-    let named = unsafe { !pg_sys::SyncRepStandbyNames.is_null() && *pg_sys::SyncRepStandbyNames != 0 };
-    named && level > pg_sys::SyncCommitLevel::SYNCHRONOUS_COMMIT_LOCAL_FLUSH as i32
 }
 
 /// Flushes the commit record if another library wrote data after [`choose_commit`] made the commit asynchronous.
@@ -415,8 +443,7 @@ fn flush_for_others() {
     });
     if written {
         guarded(|| {
-            // SAFETY: `XactLastCommitEnd` is a global variable of this process, which has only one thread.
-            append_offers::wait_durable(unsafe { pg_sys::XactLastCommitEnd });
+            commit_durability::wait_durable(commit_durability::last_commit());
             Ok(())
         });
     }
@@ -424,8 +451,7 @@ fn flush_for_others() {
 
 fn restore(s: &mut State) {
     if let Some(level) = s.saved_level.take() {
-        // SAFETY: `synchronous_commit` is a global variable of this process, which has only one thread.
-        unsafe { pg_sys::synchronous_commit = level };
+        commit_durability::restore(level);
     }
 }
 
@@ -435,8 +461,17 @@ unsafe extern "C-unwind" fn on_release(
     is_top_level: bool,
     _arg: *mut c_void,
 ) {
-    if !is_top_level || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS {
+    if !is_top_level
+        || phase != pg_sys::ResourceReleasePhase::RESOURCE_RELEASE_AFTER_LOCKS
+        || out_of_memory::has_happened()
+    {
         return;
+    }
+    if turn::has_predecessors() {
+        guarded(|| {
+            turn::wait_after_commit();
+            Ok(())
+        });
     }
     // Wake consumers only after this transaction has released its locks, because their pops may need the same locks.
     let changed_queues = with(|s| std::mem::take(&mut s.wake));
@@ -446,8 +481,8 @@ unsafe extern "C-unwind" fn on_release(
         guarded(|| {
             // Wait until the commit record is on disk. Also wait for a synchronous standby, in case one was configured
             // during this statement.
-            // SAFETY: `XactLastCommitEnd` is a global variable of this process, which has only one thread.
-            append_offers::wait_durable(unsafe { pg_sys::XactLastCommitEnd });
+            commit_durability::wait_durable(commit_durability::last_commit());
+            early_release::end();
             Ok(())
         });
     }
@@ -462,8 +497,15 @@ unsafe extern "C-unwind" fn on_subtransaction(
     // SAFETY: `callbacks` is the pointer that `register` has passed to PostgreSQL.
     let callbacks = unsafe { &*callbacks.cast::<Callbacks>() };
     match event {
-        pg_sys::SubXactEvent::SUBXACT_EVENT_COMMIT_SUB => (callbacks.savepoint_released)(nest_level()),
-        pg_sys::SubXactEvent::SUBXACT_EVENT_ABORT_SUB => (callbacks.savepoint_rolled_back)(nest_level()),
+        _ if out_of_memory::has_happened() => {}
+        pg_sys::SubXactEvent::SUBXACT_EVENT_COMMIT_SUB => {
+            turn::savepoint_released(nest_level());
+            (callbacks.savepoint_released)(nest_level());
+        }
+        pg_sys::SubXactEvent::SUBXACT_EVENT_ABORT_SUB => {
+            turn::savepoint_rolled_back(nest_level());
+            (callbacks.savepoint_rolled_back)(nest_level());
+        }
         _ => {}
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::eq;
-use crate::pg::row::{Row, Tid, block_of};
+use crate::pg::row::{Origin, Row, Tid, block_of};
 use crate::pg::table::Table;
 use foldhash::HashMap;
 use pgrx::pg_sys::{self, Datum};
@@ -98,7 +98,7 @@ impl Table {
             let columns = (*(*self.rel).rd_att).natts as usize;
             let (mut values, mut nulls) = (vec![Datum::null(); columns], vec![true; columns]);
             pg_sys::heap_deform_tuple(&mut tuple, (*self.rel).rd_att, values.as_mut_ptr(), nulls.as_mut_ptr());
-            let found = read(&Row { tid, values: &values, nulls: &nulls });
+            let found = read(&Row { tid, origin: Origin::of(tuple.t_data), values: &values, nulls: &nulls });
             pg_sys::ReleaseBuffer(buffer);
             found
         }

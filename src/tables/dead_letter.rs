@@ -2,7 +2,7 @@
 //! complete after the queue or the message is deleted.
 
 use crate::pg::datum::Value;
-use crate::pg::index_scan::{InProgress, Visibility, eq};
+use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::spi::{self, uuid};
 use crate::pg::table::Tables;
 use crate::tables::dead_letter_filter::{Filter, STATUSES};
@@ -93,7 +93,7 @@ pub fn file(tables: &Tables, r: &Record) -> bool {
     // An update has appended the last two, perhaps behind columns that an administrator had added.
     for (column, text) in [(c"job", &r.job), (c"traceback", &r.traceback)] {
         if let Some(text) = text
-            && let Some(position) = tables.dead_letter_record().borrow().position_of_text(column)
+            && let Some(position) = tables.dead_letter_record().borrow().position_of(column, pgrx::pg_sys::TEXTOID)
         {
             row.resize(row.len().max(position + 1), Value::Null);
             row[position] = Value::Text(text);
@@ -156,6 +156,20 @@ impl Cause {
         });
         Self { id: record.id, kinds, fingerprint: record.fingerprint, failed_at: record.failed_at }
     }
+}
+
+/// Returns whether [`count_cause`] could reach `enough` if all open transactions commit.
+pub fn may_have(tables: &Tables, cause: &Cause, since: i64, mut enough: i32) -> bool {
+    let table = tables.dead_letter_record().borrow();
+    for (kind, status) in cause.kinds.iter().flat_map(|kind| STATUSES.map(|status| (*kind, status))) {
+        let keys =
+            [eq(1, Value::Uuid(kind)), eq(2, Value::Text(status)), cmp(3, Compare::GreaterOrEqual, Value::Time(since))];
+        let mut scan = table.scan(3, &keys, Visibility::IncludingUncommitted);
+        while enough > 0 && scan.forward().is_some() {
+            enough -= 1;
+        }
+    }
+    enough <= 0
 }
 
 /// Counts the dead letters of any status that match `cause` and failed at or after the time `since`, but stops at the

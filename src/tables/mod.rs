@@ -20,6 +20,7 @@ pub mod maintenance_progress;
 pub mod message_fate;
 pub mod new_name;
 pub mod newest_row;
+pub mod overlap;
 pub mod parallel_cursor;
 pub mod partition;
 pub mod partition_cache;

@@ -9,7 +9,7 @@ use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, spi, transaction};
+use crate::pg::{clock, spi, transaction, turn};
 use crate::tables::new_name;
 use crate::tables::{queue, segment, transaction_id};
 use queen_core::id::{PartitionTag, partition_id};
@@ -201,18 +201,39 @@ fn create(tables: &Tables, qid: i64, name: &str) -> Partition {
     Partition { pid, qid, name: name.to_owned(), id, created_at, tid }
 }
 
-/// Locks the partition for appending until the transaction ends, if no other transaction has locked it.
-pub fn try_lock_for_append(tables: &Tables, partition: &Partition) -> Lock {
+/// Takes the partition's [turn](turn::take), for an append that overlaps with others.
+pub fn take_turn(tables: &Tables, partition: &Partition, if_locked: IfLocked) -> Option<Lock> {
+    turn::take(&tables.partition().borrow(), partition.tid, partition.pid, if_locked)
+}
+
+/// Locks the partition's row until the transaction ends, if no other transaction has. The caller has the partition for
+/// itself only after [`turn::have_ended`].
+pub fn try_lock_row(tables: &Tables, partition: &Partition) -> Lock {
     tables.partition().borrow().lock_key(partition.tid, partition.pid, Strength::Change, IfLocked::Skip)
 }
 
-/// Locks the partition for appending until the transaction ends. Waits if another transaction has locked the partition.
-/// Returns `false` if the partition was dropped.
-pub fn lock_for_append(tables: &Tables, partition: &Partition) -> bool {
-    tables.partition().borrow().lock_key(partition.tid, partition.pid, Strength::Change, IfLocked::Wait) == Lock::Held
+/// Like [`try_lock_row`], but waits.
+pub fn lock_row(tables: &Tables, partition: &Partition) -> Lock {
+    tables.partition().borrow().lock_key(partition.tid, partition.pid, Strength::Change, IfLocked::Wait)
 }
 
-/// Deletes a partition that contains no messages. The caller has locked the partition with [`try_lock_for_append`].
+/// Keeps all appends out of the partition until the transaction ends. Returns `false` if the partition was dropped, or if
+/// an append is open and `if_locked` says not to wait.
+pub fn exclude_appends(tables: &Tables, partition: &Partition, if_locked: IfLocked) -> bool {
+    let lock = tables.partition().borrow().lock_key(partition.tid, partition.pid, Strength::Change, if_locked);
+    lock == Lock::Held && turn::have_ended(partition.pid, if_locked)
+}
+
+/// Waits for the open appends of all partitions of a queue, in the order in which they take them, and keeps others out.
+pub fn exclude_all_appends(tables: &Tables, qid: i64) {
+    let mut page = by_name(tables, qid, "", PAGE);
+    while let Some(last) = page.last() {
+        page.iter().for_each(|partition| _ = exclude_appends(tables, partition, IfLocked::Wait));
+        page = by_name(tables, qid, &last.name, PAGE);
+    }
+}
+
+/// Deletes a partition that contains no messages. The caller has locked the partition with [`exclude_appends`].
 pub fn remove_empty(tables: &Tables, partition: &Partition) {
     segment::forget_trimmed(tables, partition.pid);
     transaction_id::delete_of_partition(tables, partition.pid);

@@ -3,11 +3,12 @@
 
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
-use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
-use crate::pg::row::{Row, Tid};
+use crate::pg::index_scan::{Compare, Scan, Visibility, cmp, eq};
+use crate::pg::row::{Origin, Row, Tid};
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
 use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment};
+use std::cell::Ref;
 
 pub struct Stored {
     pub pid: i64,
@@ -15,6 +16,7 @@ pub struct Stored {
     pub frames: i64,
     pub created_at: i64,
     pub data: Vec<u8>,
+    pub origin: Origin,
 }
 
 impl Stored {
@@ -62,6 +64,45 @@ pub struct Tail {
     pub written_at: Option<i64>,
 }
 
+impl Tail {
+    pub(super) fn of(head: &Head) -> Tail {
+        Tail { offset: head.end, written_at: Some(head.created_at) }
+    }
+
+    pub(super) fn without_messages(tables: &Tables, pid: i64) -> Tail {
+        Tail { offset: trimmed(tables, pid), written_at: None }
+    }
+}
+
+/// The open table.
+pub(super) struct Segments<'t> {
+    table: Ref<'t, Table>,
+    /// The position of that column.
+    open_from: Option<usize>,
+}
+
+pub(super) fn open(tables: &Tables) -> Segments<'_> {
+    let table = tables.segment().borrow();
+    Segments { open_from: table.position_of(c"open_from", pgrx::pg_sys::INT8OID), table }
+}
+
+impl Segments<'_> {
+    /// Scans the segments that begin at the offsets `from` to `upto`.
+    pub fn scan(&self, pid: i64, from: i64, upto: i64, visibility: Visibility) -> Scan<'_> {
+        let keys = [
+            eq(1, Value::Int8(pid)),
+            cmp(2, Compare::GreaterOrEqual, Value::Int8(from)),
+            cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
+        ];
+        self.table.scan(0, &keys[..if upto == i64::MAX { 2 } else { 3 }], visibility)
+    }
+
+    pub fn head(&self, row: &Row<'_>) -> Head {
+        let (base, open_from) = (row.int8(1), self.open_from.and_then(|column| row.opt_int8(column)));
+        Head { base, end: base + i64::from(row.int4(2)) - 1, created_at: row.int8(3), open_from, origin: row.origin }
+    }
+}
+
 fn stored(row: &Row<'_>) -> Stored {
     Stored {
         pid: row.int8(0),
@@ -69,6 +110,7 @@ fn stored(row: &Row<'_>) -> Stored {
         frames: i64::from(row.int4(2)),
         created_at: row.int8(3),
         data: row.copy_bytes(4),
+        origin: row.origin,
     }
 }
 
@@ -81,22 +123,23 @@ pub fn forget_places() {
     LAST_BASE.with(NewestRowCache::clear);
 }
 
-/// Returns the last offset of a partition, and the time at which the partition's last messages were written.
-pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
-    let table = tables.segment().borrow();
-    let last = |from: Option<i64>| {
-        let all = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(from.unwrap_or(0)))];
-        let mut scan = table.scan(0, &all, visibility);
-        scan.backward().map(|row| (row.int8(1), row.int4(2), row.int8(3)))
+/// Returns the partition's newest segment, and whether another transaction has written it and is still open.
+pub fn last(tables: &Tables, pid: i64, visibility: Visibility) -> Option<(Head, bool)> {
+    let segments = open(tables);
+    let last_from = |from: i64| {
+        let mut scan = segments.scan(pid, from, i64::MAX, visibility);
+        let head = scan.backward().map(|row| segments.head(&row))?;
+        Some((head, scan.open_writer().is_some()))
     };
-    let cached = LAST_BASE.with(|cache| cache.get(pid));
-    match cached.and_then(|base| last(Some(base))).or_else(|| last(None)) {
-        Some((base, frames, written_at)) => {
-            LAST_BASE.with(|cache| cache.set(pid, base));
-            Tail { offset: base + i64::from(frames) - 1, written_at: Some(written_at) }
-        }
-        None => Tail { offset: trimmed(tables, pid), written_at: None },
-    }
+    let found = LAST_BASE.with(|cache| cache.get(pid)).and_then(last_from).or_else(|| last_from(0))?;
+    LAST_BASE.with(|cache| cache.set(pid, found.0.base));
+    Some(found)
+}
+
+/// Returns the last offset of a partition, and the time at which the partition's last messages were written. An open
+/// append may still commit a message before it, so positions need [`settled_tail`](super::overlap::settled_tail).
+pub fn tail(tables: &Tables, pid: i64, visibility: Visibility) -> Tail {
+    last(tables, pid, visibility).map_or_else(|| Tail::without_messages(tables, pid), |(head, _)| Tail::of(&head))
 }
 
 /// Returns whether the partition's newest segment, as cached by this backend (committed or not), begins after `offset`.
@@ -122,33 +165,57 @@ fn trimmed_rows(trimmed: &Table, pid: i64) -> Vec<Tid> {
     std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect()
 }
 
-pub fn insert(tables: &Tables, pid: i64, base: i64, frames: usize, created_at: i64, data: &[u8]) {
-    tables.segment().borrow().insert(&[
-        Value::Int8(pid),
-        Value::Int8(base),
-        Value::Int4(frames as i32),
-        Value::Time(created_at),
-        Value::Bytes(data),
-    ]);
+pub struct NewSegment<'a> {
+    pub base: i64,
+    pub frames: usize,
+    pub created_at: i64,
+    pub data: &'a [u8],
+    pub open_from: Option<i64>,
 }
 
-/// The offsets and the creation time of a segment, without its messages.
+pub fn insert(tables: &Tables, pid: i64, new: &NewSegment<'_>) {
+    let Segments { table, open_from: column } = open(tables);
+    let row = [
+        Value::Int8(pid),
+        Value::Int8(new.base),
+        Value::Int4(new.frames as i32),
+        Value::Time(new.created_at),
+        Value::Bytes(new.data),
+    ];
+    let Some(open_from) = new.open_from else {
+        table.insert(&row);
+        return;
+    };
+    // Without the column, readers could never pass a hole before this segment.
+    let column = column.unwrap_or_else(|| pgrx::error!("table queen.segment has lost its column open_from"));
+    let mut row = row.to_vec();
+    row.resize(column, Value::Null);
+    row.push(Value::Int8(open_from));
+    table.insert(&row);
+}
+
+/// A segment without its messages.
+#[derive(Clone, Copy)]
 pub struct Head {
     pub base: i64,
     pub end: i64,
     pub created_at: i64,
+    /// See [`super::overlap`].
+    pub open_from: Option<i64>,
+    pub origin: Origin,
+}
+
+impl Head {
+    /// Returns whether the append of `offset` may have been open when this segment was written.
+    pub fn may_follow_hole_at(&self, offset: i64) -> bool {
+        self.open_from.is_some_and(|from| from <= offset)
+    }
 }
 
 /// Calls `read` with the row of the last segment that begins at or before `offset`.
-fn last_from<T>(tables: &Tables, pid: i64, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
-    let table = tables.segment().borrow();
+fn last_from<T>(segments: &Segments<'_>, pid: i64, offset: i64, read: impl Fn(&Row<'_>) -> T) -> Option<T> {
     for reach in [16, 1024, i64::MAX] {
-        let keys = [
-            eq(1, Value::Int8(pid)),
-            cmp(2, Compare::GreaterOrEqual, Value::Int8(offset.saturating_sub(reach).max(0))),
-            cmp(2, Compare::LessOrEqual, Value::Int8(offset)),
-        ];
-        let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+        let mut scan = segments.scan(pid, offset.saturating_sub(reach).max(0), offset, Visibility::CommittedNow);
         if let Some(row) = scan.backward() {
             return Some(read(&row));
         }
@@ -161,29 +228,24 @@ fn last_from<T>(tables: &Tables, pid: i64, offset: i64, read: impl Fn(&Row<'_>) 
 
 /// Returns the segment that contains `offset` or, if there is none, the last segment before the offset.
 pub fn at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
-    last_from(tables, pid, offset, head)
+    let segments = open(tables);
+    last_from(&segments, pid, offset, |row| segments.head(row))
+}
+
+/// Like [`at_or_before`], with the messages.
+pub fn stored_at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
+    last_from(&open(tables), pid, offset, stored)
 }
 
 pub fn holding(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
-    last_from(tables, pid, offset, stored).filter(|found| found.end() >= offset)
+    stored_at_or_before(tables, pid, offset).filter(|found| found.end() >= offset)
 }
 
 /// Calls `visit` with the segments that contain the offsets `from` to `upto`, in order, until `visit` returns `false`.
+/// The second argument of `visit` loads the messages.
 ///
-/// Stops at the first gap in the offsets, so that callers never skip messages. An index scan can see a gap in the
-/// offsets if it skips an uncommitted segment (row with messages), and that segment and the next one commit during the
-/// scan.
-pub fn walk(
-    tables: &Tables,
-    pid: i64,
-    from: i64,
-    upto: i64,
-    mut visit: impl FnMut(Stored) -> Result<bool>,
-) -> Result<()> {
-    walk_heads(tables, pid, from, upto, |_, load| visit(load()))
-}
-
-/// Visits segments like [`walk`], but passes `visit` a closure that loads the segment's messages on demand.
+/// Stops at the first gap in the offsets, so that callers never skip messages: an append may be open there, or may have
+/// committed during the scan.
 pub fn walk_heads(
     tables: &Tables,
     pid: i64,
@@ -210,16 +272,11 @@ fn walk_from(
     upto: i64,
     visit: &mut impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<bool> {
-    let table = tables.segment().borrow();
-    let keys = [
-        eq(1, Value::Int8(pid)),
-        cmp(2, Compare::GreaterOrEqual, Value::Int8(start)),
-        cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
-    ];
-    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let segments = open(tables);
+    let mut scan = segments.scan(pid, start, upto, Visibility::CommittedNow);
     let mut expected = start;
     while let Some(row) = scan.forward() {
-        let head = head(&row);
+        let head = segments.head(&row);
         if head.base != expected {
             break;
         }
@@ -231,15 +288,14 @@ fn walk_from(
     Ok(expected != start)
 }
 
-fn head(row: &Row<'_>) -> Head {
-    let base = row.int8(1);
-    Head { base, end: base + i64::from(row.int4(2)) - 1, created_at: row.int8(3) }
-}
-
 /// Returns the offset of the first message that was written at or after `time`. Uses a binary search over offsets,
 /// because later segments always have later times.
 pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
-    let tail = tail(tables, pid, Visibility::CommittedNow);
+    first_since_upto(tables, pid, time, tail(tables, pid, Visibility::CommittedNow))
+}
+
+/// Like [`first_since`], among the messages up to `tail`.
+pub fn first_since_upto(tables: &Tables, pid: i64, time: i64, tail: Tail) -> Option<i64> {
     if tail.written_at.is_none_or(|at| at < time) {
         return None;
     }
@@ -253,14 +309,14 @@ pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
                 if head.base <= low {
                     return Some(head.base.max(low));
                 }
-                high = head.base - 1;
                 // The binary search is done if the preceding segment was written before the requested time.
-                match at_or_before(tables, pid, high) {
-                    Some(before) if before.created_at >= time => {}
+                match at_or_before(tables, pid, head.base - 1) {
+                    Some(before) if before.created_at >= time => high = before.end,
                     _ => return Some(head.base),
                 }
             }
-            Some(head) => low = head.end + 1,
+            // `middle` may lie in a hole.
+            Some(head) => low = head.end.max(middle) + 1,
             None => low = middle + 1,
         }
     }
@@ -271,10 +327,11 @@ pub fn first_since(tables: &Tables, pid: i64, time: i64) -> Option<i64> {
 pub fn find_by_id(tables: &Tables, pid: i64, id: u128, from: i64, to: i64) -> Result<Option<i64>> {
     let Some(start) = first_since(tables, pid, from) else { return Ok(None) };
     let mut found = None;
-    walk(tables, pid, start, i64::MAX, |stored| {
-        if stored.created_at > to {
+    walk_all(tables, pid, start, |head, load| {
+        if head.created_at > to {
             return Ok(false);
         }
+        let stored = load();
         let segment = stored.parse()?;
         found = (0..segment.len()).find(|&i| segment.id(i) == Some(id)).map(|i| stored.base + i as i64);
         Ok(found.is_none())
@@ -282,53 +339,45 @@ pub fn find_by_id(tables: &Tables, pid: i64, id: u128, from: i64, to: i64) -> Re
     Ok(found)
 }
 
-/// Calls `visit` with every stored segment of the partition, even if offsets are missing between them.
-pub fn walk_all(tables: &Tables, pid: i64, mut visit: impl FnMut(Stored) -> Result<bool>) -> Result<()> {
-    let table = tables.segment().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
-    while let Some(row) = scan.forward() {
-        let segment = stored(&row);
-        if !visit(segment)? {
-            break;
-        }
-    }
+/// Visits segments like [`walk_heads`], from the base `from` on, even if offsets are missing between them.
+pub fn walk_all(
+    tables: &Tables,
+    pid: i64,
+    from: i64,
+    mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
+) -> Result<()> {
+    let segments = open(tables);
+    let mut scan = segments.scan(pid, from, i64::MAX, Visibility::CommittedNow);
+    while let Some(row) = scan.forward()
+        && visit(segments.head(&row), &|| stored(&row))?
+    {}
     Ok(())
 }
 
-/// Calls `visit` with the segments that begin at or after the offset `from`, oldest first, until it returns `false`.
-pub fn heads(tables: &Tables, pid: i64, from: i64, mut visit: impl FnMut(Head) -> bool) {
-    let table = tables.segment().borrow();
-    let keys = [eq(1, Value::Int8(pid)), cmp(2, Compare::GreaterOrEqual, Value::Int8(from))];
-    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
-    while let Some(row) = scan.forward() {
-        if !visit(head(&row)) {
-            break;
-        }
-    }
+/// Calls `visit` with the segments that begin at the offsets `from` to `upto`, oldest first, until it returns `false`.
+pub fn heads(tables: &Tables, pid: i64, from: i64, upto: i64, mut visit: impl FnMut(Head) -> bool) {
+    let segments = open(tables);
+    let mut scan = segments.scan(pid, from, upto, Visibility::CommittedNow);
+    while scan.forward().is_some_and(|row| visit(segments.head(&row))) {}
 }
 
 /// Calls `visit` with the segments (rows with messages) of a partition, newest first, until `visit` returns `false`.
 /// The second argument of `visit` is the XID of the transaction that has stored the visited row of the table `segment`.
 pub fn heads_backward(tables: &Tables, pid: i64, mut visit: impl FnMut(Head, u32) -> bool) {
-    let table = tables.segment().borrow();
-    let mut scan = table.scan(0, &[eq(1, Value::Int8(pid))], Visibility::CommittedNow);
-    while let Some(head) = scan.backward().map(|row| head(&row))
+    let segments = open(tables);
+    let mut scan = segments.scan(pid, 0, i64::MAX, Visibility::CommittedNow);
+    while let Some(head) = scan.backward().map(|row| segments.head(&row))
         && visit(head, scan.inserted_by().unwrap_or_default())
     {}
 }
 
 /// Deletes the segments that begin at the offsets `from` to `upto`. The transaction must then call [`set_trimmed`].
 pub fn delete(tables: &Tables, pid: i64, from: i64, upto: i64) {
-    let table = tables.segment().borrow();
-    let keys = [
-        eq(1, Value::Int8(pid)),
-        cmp(2, Compare::GreaterOrEqual, Value::Int8(from)),
-        cmp(2, Compare::LessOrEqual, Value::Int8(upto)),
-    ];
-    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let segments = open(tables);
+    let mut scan = segments.scan(pid, from, upto, Visibility::CommittedNow);
     let old: Vec<Tid> = std::iter::from_fn(|| scan.forward().map(|row| row.tid)).collect();
     drop(scan);
-    old.into_iter().for_each(|tid| table.delete(tid));
+    old.into_iter().for_each(|tid| segments.table.delete(tid));
 }
 
 /// Stores `upto` as the highest offset that retention has deleted.

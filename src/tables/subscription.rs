@@ -199,8 +199,7 @@ pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Su
     let tid = insert(tables, &subscription, &OtherColumns::new(start.mode()));
     if start == Start::New {
         subscription.start_at = clock::now();
-        tables.subscription().borrow().delete(tid);
-        insert(tables, &subscription, &OtherColumns::new(start.mode()));
+        update(tables, tid, &subscription, &OtherColumns::new(start.mode()));
     }
     subscription
 }
@@ -251,8 +250,7 @@ fn replace(tables: &Tables, gid: i64, change: impl FnOnce(&mut Subscription, &mu
     if change(&mut subscription, &mut rest).is_none() {
         return false;
     }
-    tables.subscription().borrow().delete(tid);
-    insert(tables, &subscription, &rest);
+    update(tables, tid, &subscription, &rest);
     true
 }
 
@@ -318,7 +316,17 @@ pub fn counts_since(tables: &Tables, gid: i64) -> Option<i64> {
 
 fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
     transaction::require_durable();
-    tables.subscription().borrow().insert(&[
+    tables.subscription().borrow().insert(&values(s, rest))
+}
+
+/// An application's foreign key may refer to the row, so it is never deleted and inserted again.
+fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
+    transaction::require_durable();
+    tables.subscription().borrow().update(tid, &values(s, rest));
+}
+
+fn values<'a>(s: &'a Subscription, rest: &'a OtherColumns) -> [Value<'a>; 11] {
+    [
         Value::Int8(s.gid),
         Value::Int8(s.qid),
         Value::Text(&s.name),
@@ -330,7 +338,7 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
         Value::opt_time(rest.pause.since),
         Value::opt_text(rest.pause.reason.as_deref()),
         Value::opt_time(rest.pause.resumed_at),
-    ])
+    ]
 }
 
 /// Deletes the rows of `table` that belong to consumer groups that do not exist. Delivery hints (rows that tell pops

@@ -1292,6 +1292,7 @@ export interface Options {
     partitionConcurrency?: number | null
     rateLimit?: number | null
     ratePeriodSeconds?: number | null
+    overlappingPushes?: "none" | "parallel" | "all" | null
 }
 export interface Range {
     from: string
@@ -1617,6 +1618,7 @@ export interface EffectiveOptions {
     partitionConcurrency: number
     rateLimit?: number
     ratePeriodSeconds?: number
+    overlappingPushes?: string
 }
 export interface Replayed {
     success: true

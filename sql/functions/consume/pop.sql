@@ -9,6 +9,9 @@
 -- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
 -- ends its batch before a transaction id that the batch already has in that partition.
 --
+-- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
+-- that was committed with it. A REPEATABLE READ or SERIALIZABLE transaction gets newer messages after its first statement.
+--
 -- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
 -- and call. If one is in the middle of a batch, the batch ends before it.
@@ -46,6 +49,9 @@
 --   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
 --                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
+--   lease_each         If true, each message gets a lease of its own, as from single pops. Then several connections can
+--                      acknowledge the messages at the same time. An ordered partition gives one message, and
+--                      max_partitions does not apply.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
@@ -69,11 +75,12 @@ CREATE FUNCTION queen.pop(
     subscription_mode text DEFAULT NULL,
     subscription_from text DEFAULT NULL,
     jsonb_payload boolean DEFAULT true,
-    conflation boolean DEFAULT NULL
+    conflation boolean DEFAULT NULL,
+    lease_each boolean DEFAULT false
 )
     RETURNS SETOF queen.message
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_pop';
 
-REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) TO queen_consumer;

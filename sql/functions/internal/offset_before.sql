@@ -32,7 +32,8 @@ BEGIN
          ORDER BY s.base DESC LIMIT 1;
         EXIT WHEN NOT FOUND;
         IF middle.created_at < start_at THEN
-            low := middle.base + middle.frames - 1;
+            -- The middle may lie in a hole.
+            low := greatest(middle.base + middle.frames - 1, low + (high - low) / 2);
         ELSE
             high := middle.base;
         END IF;

@@ -28,6 +28,15 @@ DECLARE
 BEGIN
   RETURN QUERY SELECT NULL::uuid, NULL::bigint, a.problem FROM queen.added_columns() a;
 
+  RETURN QUERY SELECT NULL::uuid, NULL::bigint,
+      format('the foreign key %I refers to the table %s, whose rows queen deletes and inserts again when it changes them: '
+             'ALTER TABLE %s DROP CONSTRAINT %1$I', c.conname, c.confrelid::regclass, c.conrelid::regclass)
+    FROM pg_constraint c JOIN pg_class t ON t.oid = c.confrelid
+   WHERE c.contype = 'f' AND t.relnamespace = 'queen'::regnamespace
+     AND t.relname IN ('cursor', 'parallel_cursor', 'delivery', 'ready', 'trimmed', 'failed_attempt', 'first_wait',
+                       'group_activity', 'rate_window', 'worker_report')
+   ORDER BY c.conname;
+
   -- Only dumps of 0.0.1 lack the table timer.
   IF (SELECT bool_or(l.name = 'segment') AND NOT bool_or(l.name = 'timer') FROM queen.restored_table l) THEN
     RETURN QUERY SELECT NULL::uuid, NULL::bigint,

@@ -56,7 +56,7 @@
 -- Example: SELECT * FROM queen.push('reminders', '{"invoice": 7}', delay => '14 days', timer_key => 'invoice-7');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
--- Locks: None before the commit. During the commit, the rows of the partitions, in ascending order. With timer_key, the
+-- Locks: None before the commit. During the commit, the partitions, in ascending order. With timer_key, the
 --        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
 --        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.

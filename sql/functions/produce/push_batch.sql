@@ -18,7 +18,7 @@
 --         not a UUID). After an error, no message is stored.
 -- Example: SELECT * FROM queen.push_batch('[{"queue": "orders", "payload": {"id": 1}}]');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (written).
--- Locks: The rows of the partitions, in ascending order, until the transaction ends.
+-- Locks: The partitions, in ascending order, until the commit.
 CREATE FUNCTION queen.push_batch(items json)
     RETURNS SETOF queen.push_result
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100

@@ -171,6 +171,7 @@ impl Search<'_> {
     /// back.
     fn claim(&mut self, consumer: &Consumer<'_>, found_by: FoundBy<'_>) -> Result<(bool, Revisit)> {
         let Claim { batches, revisit } = claim(consumer, &mut self.request, found_by)?;
+        self.request.budget.unflushed.flush();
         let has_found = !batches.is_empty();
         // A hint and a sweep can both lead to a partition, which still counts once.
         let is_counted = || self.found.iter().any(|batch| batch.partition.pid == consumer.partition.pid);
@@ -333,6 +334,14 @@ impl Search<'_> {
             && delivery_hints::merge_due(tables, group.gid, due, again)
         {
             return Ok(Some(false));
+        }
+        let has_claimed = revisit == Revisit::Arranged || (revisit == Revisit::Soon && consumer.may_share());
+        if due.others_wait && has_claimed && delivery_hints::may_pile_up(consumer) {
+            if revisit == Revisit::Arranged && !self.request.auto_ack {
+                delivery_hints::remove_repeated(tables, group.gid, due);
+            } else if delivery_hints::merge_due(tables, group.gid, due, 64) {
+                return Ok(Some(false));
+            }
         }
         match revisit {
             Revisit::Arranged => return Ok(Some(!self.request.auto_ack)),

@@ -53,14 +53,17 @@ pub fn due_at(queue: &Queue, created_at: i64) -> i64 {
 
 #[derive(Clone, Copy)]
 pub struct Appended {
+    /// The end before the first open append. The hints of open appends do not count, because those may fail.
     pub before: segment::Tail,
     pub end: i64,
+    pub messages: i64,
     pub created_at: i64,
 }
 
 /// Leads the group to newly appended messages, unless it is behind and so has a hint already.
 pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
-    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at }) = (*consumer, *appended);
+    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at, .. }) =
+        (*consumer, *appended);
     // Every group has caught up with an empty partition.
     let idle = before.written_at.is_none_or(|written_at| {
         // If a group has never read the partition, only the first push after the start of the group's subscription must
@@ -327,6 +330,25 @@ pub fn merge_due(tables: &Tables, gid: i64, due: &DueHint, messages: usize) -> b
     }
     delivery_hint::insert(tables, gid, clock::now(), due.hint.pid);
     true
+}
+
+/// Returns whether appends overlap in the partition just now. Each writes a hint for a group that has caught up, and while
+/// one of them is always open, no pop finds the partition drained and deletes them.
+pub fn may_pile_up(consumer: &Consumer<'_>) -> bool {
+    let Consumer { tables, queue, partition, .. } = *consumer;
+    queue.options.appends_overlap(&partition.name)
+        && segment::last(tables, partition.pid, Visibility::IncludingUncommitted)
+            .is_some_and(|(last, _)| last.open_from.is_some())
+}
+
+/// Deletes the due hints behind a followed one, after the caller has leased their ordered partition.
+pub fn remove_repeated(tables: &Tables, gid: i64, due: &DueHint) {
+    for (hint, is_changing) in delivery_hint::between(tables, gid, (due.hint.due_at + 1, due.visited_until), None, 256)
+    {
+        if hint.pid == due.hint.pid && !is_changing {
+            delivery_hint::delete(tables, &hint);
+        }
+    }
 }
 
 /// Returns whether one of [`Consumer::limits`] is reached. Takes no lock.

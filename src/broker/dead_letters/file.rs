@@ -12,7 +12,6 @@ use crate::broker::produce::pending;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::transaction;
-use crate::pg::transaction::nest_level;
 use crate::settings;
 use crate::tables::compatible_release;
 use crate::tables::dead_letter;
@@ -320,23 +319,20 @@ fn forward(tables: &Tables, queue: &Queue, record: &Record, evidence: &Kept<'_>,
         (headers::ATTEMPTS, attempts.to_string()),
         (headers::ORIGINAL_MESSAGE_ID, id::format(record.message_id)),
     ]);
-    pending::add(
-        pending::owned(Push {
-            tenant: record.tenant,
-            queue: Cow::Owned(to),
-            partition: Cow::Borrowed(&record.partition),
-            payload: Cow::Owned(payload),
-            transaction_id: Some(Cow::Owned(format!("{COPY_PREFIX}{}", id::format(record.id)))),
-            unique_until: None,
-            trace_id: record.trace_id,
-            headers: Some(Cow::Owned(headers)),
-            producer: record.producer.as_deref().map(Cow::Borrowed),
-            by_broker: true,
-            interface: Interface::Sql,
-            id: None,
-        }),
-        nest_level(),
-    );
+    pending::add(&Push {
+        tenant: record.tenant,
+        queue: Cow::Owned(to),
+        partition: Cow::Borrowed(&record.partition),
+        payload: Cow::Owned(payload),
+        transaction_id: Some(Cow::Owned(format!("{COPY_PREFIX}{}", id::format(record.id)))),
+        unique_until: None,
+        trace_id: record.trace_id,
+        headers: Some(Cow::Owned(headers)),
+        producer: record.producer.as_deref().map(Cow::Borrowed),
+        by_broker: true,
+        interface: Interface::Sql,
+        id: None,
+    });
     Ok(())
 }
 

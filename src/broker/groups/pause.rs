@@ -3,7 +3,7 @@
 
 use crate::broker::consume::delivery_hints;
 use crate::broker::groups::activity;
-use crate::pg::advisory_lock::{Creation, lock};
+use crate::pg::advisory_lock::{Creation, lock, share, unlock_shared};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
@@ -92,27 +92,43 @@ pub fn clear_failures() {
 
 /// Pauses groups that have too many dead letters with the same cause, when the transaction is about to commit.
 ///
-/// Only one transaction at a time counts a group's dead letters, because concurrent transactions would miss each
-/// other's uncommitted dead letters. The lock for counting dead letters is taken just before the commit, because a
-/// transaction that held it while locking a consumer group's cursor could deadlock.
+/// Far from the limit, commits only share a lock. Near it, one at a time waits for all others and then counts, because
+/// they would miss each other's dead letters. The lock is taken just before the commit, because a transaction that held
+/// it while locking a consumer group's cursor could deadlock.
 pub fn pause_failing_groups(tables: &Tables) {
     let mut failures = FAILURES.with_borrow_mut(std::mem::take);
     failures.sort_by_key(|failure| failure.group.gid);
+    let mut near_the_limit = Vec::new();
     for of_group in failures.chunk_by(|a, b| a.group.gid == b.group.gid) {
-        lock(Creation::Count(of_group[0].group.gid), IfLocked::Wait);
+        let count = Creation::Count(of_group[0].group.gid);
+        share(count, IfLocked::Wait);
+        if of_group.iter().any(|failure| failure.may_be_too_many(tables)) {
+            unlock_shared(count);
+            lock(count, IfLocked::Wait);
+            near_the_limit.extend(of_group);
+        }
     }
-    for failure in &failures {
+    for failure in near_the_limit {
         failure.pause_group_if_too_many(tables);
     }
 }
 
 impl CountedFailure {
+    /// Returns the time from which dead letters count, or `None` if the group is already paused or was dropped.
+    fn counts_since(&self, tables: &Tables) -> Option<i64> {
+        let window = i64::from(self.queue.options.auto_pause_seconds) * 1_000_000;
+        Some(subscription::counts_since(tables, self.group.gid)?.max(self.cause.failed_at.saturating_sub(window)))
+    }
+
+    /// Counts uncommitted dead letters, too. So the last of the transactions that reach the limit together sees them all.
+    fn may_be_too_many(&self, tables: &Tables) -> bool {
+        let enough = self.queue.options.auto_pause_count;
+        self.counts_since(tables).is_some_and(|since| dead_letter::may_have(tables, &self.cause, since, enough))
+    }
+
     fn pause_group_if_too_many(&self, tables: &Tables) {
-        // Do nothing if the group is already paused or was dropped.
-        let Some(resumed_at) = subscription::counts_since(tables, self.group.gid) else { return };
+        let Some(since) = self.counts_since(tables) else { return };
         let (queue, options) = (&self.queue, &self.queue.options);
-        let window = self.cause.failed_at.saturating_sub(i64::from(options.auto_pause_seconds) * 1_000_000);
-        let since = resumed_at.max(window);
         let enough = options.auto_pause_count;
         // If a rollback to a savepoint has removed the new dead letter, no failures are counted, so the group is not
         // paused.

@@ -13,7 +13,7 @@ use crate::pg::{clock, transaction};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
-use crate::tables::{dlq_event, segment};
+use crate::tables::{dlq_event, overlap};
 
 /// Number of partitions that one query reads.
 const PAGE: usize = 256;
@@ -123,10 +123,9 @@ pub fn preview(
 
 /// Returns the offset after which the group continues to read if [`seek`] moves it to `target`.
 fn committed_after(tables: &Tables, pid: i64, target: Target, stored: &StoredRange) -> i64 {
-    let (trimmed, end) = (stored.first - 1, stored.last);
     match target {
-        Target::End => end,
-        Target::Time(time) => segment::first_since(tables, pid, time).map_or(end, |base| base - 1).max(trimmed),
+        Target::End => overlap::settled_tail(tables, pid).offset,
+        Target::Time(time) => overlap::offset_before(tables, pid, time).max(stored.first - 1),
     }
 }
 

@@ -4,11 +4,11 @@ use crate::broker::consume::delivery_hints;
 use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{Error, ErrorKind, Result, error};
-use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::pg::worker::Worker;
 use crate::pg::{clock, database, transaction};
 use crate::tables::new_name;
+use crate::tables::overlap;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, QUEUE_MODE, Start, Subscription};
@@ -177,7 +177,7 @@ fn create_at_end(
     let mut page = if new.registered { page_after(0) } else { named.into_iter().cloned().collect() };
     loop {
         for Partition { pid, .. } in &page {
-            let tail = segment::tail(tables, *pid, Visibility::CommittedNow);
+            let tail = overlap::settled_tail(tables, *pid);
             if waited_at.is_none() && tail.written_at.is_some_and(|at| at > clock::now()) {
                 ahead.push((*pid, tail.offset));
             }

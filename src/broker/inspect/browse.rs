@@ -4,9 +4,12 @@ use crate::broker::inspect::find_message;
 use crate::broker::inspect::status::{MessageStatus, PartitionProgress};
 use crate::broker::settle::acks::partition_of;
 use crate::error::Result;
+use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
+use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Tables;
 use crate::tables::dead_letter;
+use crate::tables::overlap;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::segment::{self, Stored};
@@ -276,7 +279,7 @@ pub fn one<T>(
 }
 
 /// Calls `visit` with at most `max_rows` messages of a partition, in the order of their offsets, starting at
-/// `from_offset`.
+/// `from_offset`. Like a pop, it ends before a message that the calling statement cannot see.
 pub fn in_order(
     tables: &Tables,
     tenant: u128,
@@ -285,6 +288,7 @@ pub fn in_order(
     max_rows: usize,
     mut visit: impl FnMut(&StoredMessage<'_>),
 ) -> Result<()> {
+    let caller = StatementSnapshot::of_caller();
     let Some((partition, queue)) = partition_of(tables, tenant, partition_id)? else { return Ok(()) };
     let progress = PartitionProgress::read(tables, &queue, &subscription::of_queue(tables, queue.qid), &partition);
     let source = Source { queue: &queue, partition: &partition, progress: &progress };
@@ -293,7 +297,12 @@ pub fn in_order(
     if left == 0 {
         return Ok(());
     }
-    segment::walk(tables, partition.pid, from, from.saturating_add(max_rows as i64), |segment| {
+    let mut unflushed = Unflushed::default();
+    overlap::walk(tables, partition.pid, from, i64::MAX, |segment| {
+        if !caller.sees(segment.origin) {
+            return Ok(false);
+        }
+        unflushed.add(segment.origin);
         let opened = segment.open()?;
         for i in ((from - segment.base).max(0)..segment.frames).take(left) {
             let frame = segment.frame_of(&opened, i as usize)?;
@@ -301,7 +310,9 @@ pub fn in_order(
             left -= 1;
         }
         Ok(left > 0)
-    })
+    })?;
+    unflushed.flush();
+    Ok(())
 }
 
 /// Calls `visit` with the messages at these addresses (partition id and offset), in any order. Skips messages that do

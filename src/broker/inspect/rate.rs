@@ -31,7 +31,7 @@ fn count_partition(tables: &Tables, pid: i64, times: &[i64], counts: &mut [i64])
         // The current time interval ends at `times[interval_end]`, and `segments` counts the rows read in that
         // interval.
         let (mut interval_end, mut segments) = (0, 0);
-        segment::walk_heads(tables, pid, from, i64::MAX, |head, _| {
+        segment::walk_all(tables, pid, from, |head, _| {
             if head.created_at >= end {
                 return Ok(false);
             }

@@ -46,12 +46,18 @@ pub fn committed_since(
     let mut newest = BinaryHeap::new();
     let mut read = |partition: &Partition| {
         let mut in_partition = 0;
+        // Behind the newest segment that the client has seen, only appends that were open then can be new.
+        let mut open_from: Option<i64> = None;
         segment::heads_backward(tables, partition.pid, |head, writer| {
             let is_old = |before: &SeenTransactions| {
                 before.contains(writer) || head.created_at < before.at.saturating_sub(MAX_TRANSACTION_TIME)
             };
-            if before.map_or(in_partition >= max_rows as i64, is_old) {
+            if open_from.is_some_and(|from| head.base < from) || (before.is_none() && in_partition >= max_rows as i64) {
                 return false;
+            }
+            if before.is_some_and(is_old) {
+                open_from = open_from.or(head.open_from);
+                return open_from.is_some();
             }
             if seen.contains(writer) {
                 in_partition += head.end - head.base + 1;

@@ -6,10 +6,10 @@ use crate::broker::produce::encryption::Opener;
 use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::{clock, spi, table_shape};
 use crate::tables::hold::{self, Hold};
 use crate::tables::segment::{self, Stored};
-use crate::tables::{partition, queue, subscription};
+use crate::tables::{overlap, partition, queue, subscription};
 
 pub struct Problem {
     pub partition_id: Option<u128>,
@@ -21,6 +21,12 @@ pub struct Problem {
 /// Searches one queue, or all queues of the tenant, for problems such as damaged or missing messages, and passes each
 /// problem to the callback `report`.
 pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
+    let misshapen = table_shape::problems();
+    if !misshapen.is_empty() {
+        let text = |problem: &table_shape::Problem| format!("{}. {}", problem.text, problem.remedy);
+        misshapen.iter().for_each(|problem| report(Problem { partition_id: None, base: None, text: text(problem) }));
+        return Ok(());
+    }
     let opener = Opener::new();
     for queue in queue::of_tenant(tables, tenant)? {
         if only_queue.is_some_and(|name| name != queue.name) {
@@ -61,19 +67,20 @@ fn check_segments(
 ) -> Result<()> {
     let mut expected = segment::trimmed(tables, pid) + 1;
     let mut previous_time = i64::MIN;
-    segment::walk_all(tables, pid, |segment| {
+    segment::walk_all(tables, pid, 0, |head, load| {
+        let segment = load();
         let base = Some(segment.base);
         if segment.base > expected {
             // Check a gap in the message offsets again before reporting it, because other transactions may have deleted
             // or committed messages while the partition was being read.
             let mut next = expected.max(segment::trimmed(tables, pid) + 1);
-            segment::walk(tables, pid, next, segment.base - 1, |missed| {
+            overlap::walk(tables, pid, next, segment.base - 1, |missed| {
                 next = missed.end() + 1;
                 check_segment(&missed, opener, report);
                 Ok(true)
             })?;
             next = next.max(segment::trimmed(tables, pid) + 1);
-            if segment.base > next {
+            if segment.base > next && !head.may_follow_hole_at(next) {
                 report(base, format!("offsets {next} to {} are missing", segment.base - 1));
             }
         } else if segment.base < expected {

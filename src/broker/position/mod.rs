@@ -10,15 +10,14 @@ pub mod parallel;
 pub mod progress;
 
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
+use crate::pg::{clock, turn};
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
-use crate::tables::{parallel_cursor, segment};
+use crate::tables::{overlap, parallel_cursor, segment};
 pub use across::{holder_of, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
 use ordered::HeldCursor;
 use parallel::HeldReceived;
@@ -123,8 +122,7 @@ impl<'a> Consumer<'a> {
         if group.start_at == BEGINNING || partition.created_at > group.start_at {
             return trimmed;
         }
-        let before = segment::first_since(tables, partition.pid, group.start_at).map(|first| first - 1);
-        before.unwrap_or_else(|| segment::tail(tables, partition.pid, Visibility::CommittedNow).offset).max(trimmed)
+        overlap::offset_before(tables, partition.pid, group.start_at).max(trimmed)
     }
 
     /// Reads the position without a lock. If a release has left both kinds of cursor, the option `parallel` is on, and
@@ -237,6 +235,8 @@ impl<'a> Consumer<'a> {
         if self.is_parallel() {
             return parallel::hold_back(self, offset);
         }
+        // The next duplicate must wait for this commit, or it would take the cursor's lock for a pop's.
+        turn::keep();
         let held = HeldCursor::lock(self, IfLocked::Skip, |_| false).map(HeldCursor::keep_locked);
         held.is_some_and(|cursor| cursor.is_stored() || !parallel_cursor::exists(self.tables, gid, pid))
     }

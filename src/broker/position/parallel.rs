@@ -3,11 +3,11 @@
 
 use super::ordered::{self, HeldCursor};
 use super::{Consumer, Outlook, RECHECK, Redeliveries};
-use crate::pg::advisory_lock::{Creation, Guard, lock};
-use crate::pg::clock;
+use crate::pg::advisory_lock::{Creation, Guard, lock, share};
 use crate::pg::index_scan::{InProgress, Visibility};
 use crate::pg::row::{IfLocked, Lock, Tid};
 use crate::pg::table::Tables;
+use crate::pg::{clock, turn};
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::parallel_cursor::{self, Newest};
@@ -184,8 +184,12 @@ pub fn first_in_use(consumer: &Consumer<'_>, since: i64) -> Option<i64> {
 /// See [`Consumer::hold_back`].
 pub(super) fn hold_back(consumer: &Consumer<'_>, offset: i64) -> bool {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    lock(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
-    let is_free = |delivery: Delivery| delivery::lock(tables, &delivery, IfLocked::Skip) == Lock::Held;
+    share(Creation::ParallelCursor(gid, pid), IfLocked::Wait);
+    let is_free = |delivery: Delivery| {
+        // The next duplicate must wait for this commit, or it would take the row's lock for a pop's.
+        turn::keep();
+        delivery::lock(tables, &delivery, IfLocked::Skip) == Lock::Held
+    };
     // An ordered pop that began before the option was turned on may still be open.
     cursor::changed_by(tables, gid, pid).is_none()
         && taker_of(consumer, offset).is_none()

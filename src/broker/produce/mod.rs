@@ -3,8 +3,13 @@
 pub mod append;
 pub mod cron;
 pub mod encryption;
+mod hold_partition;
+mod large_append;
 pub mod message;
 pub mod pending;
+mod prepared;
 pub mod push;
+mod push_log;
 pub mod timer;
 pub mod unique;
+mod write_segments;

@@ -1,19 +1,21 @@
-//! Keeps a transaction's pushes in memory until it commits. Pushes that are kept in memory until the commit lock no
-//! partitions, and write nothing if the transaction rolls back.
+//! Keeps a transaction's pushes until it commits. Until then they lock no partition, and a rollback has nothing to undo.
 
-use crate::broker::produce::append::{append, forget_first_offsets};
+use crate::broker::produce::append::{append, append_part, forget_first_offsets};
+use crate::broker::produce::large_append;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
+use crate::broker::produce::push_log::{self, PushLog};
 use crate::error::Result;
-use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::pg::transaction::nest_level;
-use std::borrow::Cow;
+use crate::pg::{clock, out_of_memory};
+use foldhash::HashMap;
 use std::cell::RefCell;
-use std::collections::HashMap;
-use std::rc::Rc;
+use std::hash::BuildHasher;
 
 /// Number of message ids reserved at once for a partition, so that messages stored together get consecutive ids.
 const RESERVED_IDS: u64 = 1 << 20;
+/// Number of partitions for which a transaction keeps its reserved ids.
+const MAX_RESERVATIONS: usize = 10_000;
 
 /// Tenant, queue and partition.
 type Destination = (u128, String, String);
@@ -22,51 +24,70 @@ type Ids = (u128, u64);
 
 #[derive(Default)]
 struct Pending {
-    pushes: Vec<Push<'static>>,
-    /// For each savepoint level that has pushes: the level, and the index of its first push in `pushes`.
-    levels: Vec<(i32, usize)>,
+    log: PushLog,
+    /// The position in `log` up to which the pushes are appended. They stay there, because a rollback to a savepoint can
+    /// undo the append, and because `keys` refers to them.
+    appended: u64,
+    /// What a rollback must restore, for each savepoint since which something has changed.
+    savepoints: Vec<Savepoint>,
     /// The message ids that this transaction has reserved for the partition of its last push.
     current: Option<(Destination, Ids)>,
     /// The same for its other partitions.
     reserved: HashMap<Destination, Ids>,
-    /// Maps each deduplication key to its push's index among all pushes of this transaction, and to its message id.
-    explicit: HashMap<(u128, String, String, String), (usize, u128)>,
-    appended: usize,
-    /// For each call of [`append_all`] inside a savepoint: a copy of the pushes that were pending before the call. A
-    /// rollback to the savepoint removes the messages that [`append_all`] has appended, so they must be kept in memory
-    /// to be appended again.
-    flushed: Vec<Flushed>,
+    /// The position of the first push with each hash of a destination and a deduplication key.
+    keys: HashMap<u64, u64>,
+}
+
+#[derive(Clone, Copy)]
+struct Savepoint {
+    level: i32,
+    end: u64,
+    appended: u64,
 }
 
 impl Pending {
-    /// Pushes in a row mostly go to one partition, and then need neither a key nor a lookup.
-    fn ids_for(&mut self, push: &Push<'_>) -> &mut Ids {
+    fn next_id(&mut self, push: &Push<'_>) -> u128 {
+        // Pushes in a row mostly go to one partition, and then need neither a key nor a lookup.
         let is_other =
             |(to, _): &mut (Destination, Ids)| to.0 != push.tenant || to.1 != push.queue || to.2 != push.partition;
         if let Some((to, ids)) = self.current.take_if(is_other) {
+            if self.reserved.len() >= MAX_RESERVATIONS {
+                self.reserved.clear();
+            }
             self.reserved.insert(to, ids);
         }
-        let (_, ids) = self.current.get_or_insert_with(|| {
+        let (_, (next, left)) = self.current.get_or_insert_with(|| {
             let to = (push.tenant, push.queue.to_string(), push.partition.to_string());
             let ids = self.reserved.get(&to).copied().unwrap_or_default();
             (to, ids)
         });
-        ids
-    }
-
-    fn push(&mut self, push: Push<'static>, level: i32) {
-        if self.levels.last().is_none_or(|&(l, _)| l < level) {
-            self.levels.push((level, self.pushes.len()));
+        if *left == 0 {
+            (*next, *left) = (new_message_ids_in(&push.partition, clock::now(), RESERVED_IDS), RESERVED_IDS);
         }
-        self.pushes.push(push);
+        (*next, *left) = (*next + 1, *left - 1);
+        *next - 1
     }
-}
 
-struct Flushed {
-    level: i32,
-    pushes: Rc<Vec<Push<'static>>>,
-    levels: Vec<(i32, usize)>,
-    appended: usize,
+    /// Must be called before each change.
+    fn note_savepoint(&mut self) {
+        let level = nest_level();
+        if level > 1 && self.savepoints.last().is_none_or(|last| last.level < level) {
+            self.savepoints.push(Savepoint { level, end: self.log.end(), appended: self.appended });
+        }
+    }
+
+    /// Removes the savepoints from this level on, and returns the oldest of them.
+    fn take_savepoint(&mut self, level: i32) -> Option<Savepoint> {
+        let first = self.savepoints.partition_point(|savepoint| savepoint.level < level);
+        self.savepoints.drain(first..).next()
+    }
+
+    /// Returns the id of the push at `position` if `push` repeats it.
+    fn original_at(&mut self, position: u64, push: &Push<'_>) -> Option<u128> {
+        let mut buffer = Vec::new();
+        let (first, _) = self.log.outline(position, &mut buffer);
+        first.id.filter(|_| first.destination() == push.destination() && first.transaction_id == push.transaction_id)
+    }
 }
 
 thread_local! {
@@ -80,98 +101,92 @@ pub enum Added {
     Duplicate(u128),
 }
 
-/// Keeps a push in memory until the transaction commits. `level` is the nesting level of the running transaction or
-/// subtransaction.
-pub fn add(mut push: Push<'static>, level: i32) -> Added {
+/// Keeps a push until the transaction commits.
+pub fn add(push: &Push<'_>) -> Added {
     PENDING.with_borrow_mut(|p| {
-        let explicit = push
-            .transaction_id
-            .as_ref()
-            .map(|t| (push.tenant, push.queue.to_string(), push.partition.to_string(), t.to_string()));
-        if let Some(key) = &explicit
-            && let Some(&(_, id)) = p.explicit.get(key)
-        {
+        let hash = push.transaction_id.as_ref().map(|key| p.keys.hasher().hash_one((push.destination(), key)));
+        // If another key has the same hash, the append finds the duplicates of this one.
+        let first = hash.and_then(|hash| p.keys.get(&hash).copied());
+        if let Some(id) = first.and_then(|position| p.original_at(position, push)) {
             return Added::Duplicate(id);
         }
-        let (next, left) = p.ids_for(&push);
-        if *left == 0 {
-            (*next, *left) = (new_message_ids_in(&push.partition, clock::now(), RESERVED_IDS), RESERVED_IDS);
+        let new_hash = hash.filter(|_| first.is_none());
+        if new_hash.is_some() {
+            out_of_memory::reserve(|| p.keys.try_reserve(1));
         }
-        let id = *next;
-        *next += 1;
-        *left -= 1;
-        push.id = Some(id);
-        if let Some(key) = explicit {
-            p.explicit.insert(key, (p.appended + p.pushes.len(), id));
-        }
-        p.push(push, level);
+        p.note_savepoint();
+        let (id, position) = (p.next_id(push), p.log.end());
+        p.log.add(push, id);
+        p.keys.extend(new_hash.map(|hash| (hash, position)));
         Added::Queued(id)
     })
 }
 
 pub fn is_empty() -> bool {
-    PENDING.with_borrow(|p| p.pushes.is_empty())
+    PENDING.with_borrow(|p| p.appended == p.log.end())
 }
 
 /// Returns whether this transaction has pushed the message, and has not stored it yet.
 pub fn contains(tenant: u128, queue: &str, message_id: u128) -> bool {
-    let is_it = |push: &Push<'_>| push.id == Some(message_id) && push.tenant == tenant && push.queue == queue;
-    PENDING.with_borrow(|p| p.pushes.iter().any(is_it))
+    PENDING.with_borrow_mut(|p| {
+        let (mut position, mut buffer) = (p.appended, Vec::new());
+        while position < p.log.end() {
+            let (push, next) = p.log.outline(position, &mut buffer);
+            if push.id == Some(message_id) && push.tenant == tenant && push.queue == queue {
+                return true;
+            }
+            position = next;
+        }
+        false
+    })
 }
 
 /// After the release of a savepoint, treats its pushes like those of the enclosing transaction or savepoint.
 pub fn keep(level: i32) {
     PENDING.with_borrow_mut(|p| {
-        while let Some(&(l, start)) = p.levels.last()
-            && l >= level
-        {
-            p.levels.pop();
-            if p.levels.last().is_none_or(|&(below, _)| below < level - 1) {
-                p.levels.push((level - 1, start));
-                break;
-            }
+        let (released, outer) = (p.take_savepoint(level), level - 1);
+        if outer > 1 && p.savepoints.last().is_none_or(|last| last.level < outer) {
+            p.savepoints.extend(released.map(|released| Savepoint { level: outer, ..released }));
         }
-        for flushed in &mut p.flushed {
-            flushed.level = flushed.level.min(level - 1);
-        }
-        // Once the outermost savepoint is released, free the copies of pushes that were kept for a rollback to it.
-        p.flushed.retain(|f| f.level > 1);
     });
 }
 
 /// After a rollback to the savepoint at the nesting level `level`, discards the pushes that were made since the
-/// savepoint.
+/// savepoint. Earlier ones that were appended since then are pending again.
 pub fn discard(level: i32) {
     // Forget where this transaction's messages begin in each partition, because the rollback may have unlocked the
     // partition for other producers. In a queue without a deduplication window, a push after a rollback to a savepoint
     // may not be recognised as a duplicate of a push before the savepoint.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
-        // If messages were pushed before the savepoint, but written to their partition after it, the rollback undoes
-        // that write, so keep them in memory to write them again.
-        if let Some(first) = p.flushed.iter().position(|f| f.level >= level)
-            && let Some(before) = p.flushed.drain(first..).next()
-        {
-            p.pushes = Rc::try_unwrap(before.pushes).unwrap_or_default();
-            p.levels = before.levels;
-            p.appended = before.appended;
+        let Some(Savepoint { end, appended, .. }) = p.take_savepoint(level) else { return };
+        p.appended = appended;
+        if end < p.log.end() {
+            p.log.truncate(end);
+            p.keys.retain(|_, position| *position < end);
         }
-        while let Some(&(l, start)) = p.levels.last()
-            && l >= level
-        {
-            p.levels.pop();
-            p.pushes.truncate(start);
+    });
+}
+
+/// Frees what the appended pushes have needed. Must be called before a commit.
+pub fn close() {
+    PENDING.with_borrow_mut(|p| {
+        if p.appended > 0 || p.current.is_some() {
+            p.log.close();
+            p.appended = 0;
+            p.keys.clear();
         }
-        let left = p.appended + p.pushes.len();
-        p.explicit.retain(|_, &mut (at, _)| at < left);
     });
 }
 
 /// Clears the pending pushes of the transaction when the transaction ends.
 pub fn clear() {
     PENDING.with_borrow_mut(|p| {
-        if !p.pushes.is_empty() || p.current.is_some() {
-            *p = Pending::default();
+        if p.current.is_some() || !p.savepoints.is_empty() {
+            p.log.forget();
+            (p.appended, p.current) = (0, None);
+            p.savepoints.clear();
+            (p.reserved, p.keys) = Default::default();
         }
     });
     forget_first_offsets();
@@ -183,34 +198,57 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     if is_empty() {
         return Ok(0);
     }
-    let level = nest_level();
-    let pushes = PENDING.with_borrow_mut(|p| {
-        let pushes = Rc::new(std::mem::take(&mut p.pushes));
-        let levels = std::mem::take(&mut p.levels);
-        if level > 1 {
-            p.flushed.push(Flushed { level, pushes: pushes.clone(), levels, appended: p.appended });
-        }
-        p.appended += pushes.len();
-        pushes
+    let (range, in_memory) = PENDING.with_borrow_mut(|p| {
+        p.note_savepoint();
+        let start = std::mem::replace(&mut p.appended, p.log.end());
+        (start..p.appended, p.log.in_memory(start))
     });
-    let tables = Tables::default();
-    let mut results = append(&tables, &pushes, phase)?;
+    let mut stored = 0;
+    match in_memory {
+        Some((bytes, start)) => {
+            let (tables, pushes) = (Tables::default(), push_log::pushes_in(&bytes[start..]));
+            stored = finish(&tables, &pushes, append(&tables, &pushes, phase)?, phase)?;
+        }
+        None => {
+            large_append::in_parts(&|read| PENDING.with_borrow_mut(|p| read(&mut p.log)), range, |tables, pushes| {
+                stored += finish(tables, pushes, append_part(tables, pushes, phase)?, phase)?;
+                Ok(())
+            })?
+        }
+    }
+    // A long import that flushes from time to time needs no file.
+    if phase == TransactionPhase::Running
+        && nest_level() == 1
+        && is_empty()
+        && PENDING.with_borrow(|p| p.keys.is_empty())
+    {
+        close();
+    }
+    Ok(stored)
+}
+
+/// Deals with the duplicates among appended pushes, and returns the number of the others.
+fn finish(tables: &Tables, pushes: &[Push<'_>], mut results: Vec<Pushed>, phase: TransactionPhase) -> Result<i64> {
     let stored = results.iter().filter(|r| !r.duplicate).count() as i64;
     for (push, result) in pushes.iter().zip(&mut results) {
         // After a flush, a consumer may still get the original before the commit, so check such a push again then.
-        if result.duplicate && push.unique_until == Some(UniqueUntil::Started) && phase == TransactionPhase::Running {
-            PENDING.with_borrow_mut(|p| p.push(push.clone(), level));
+        if result.duplicate
+            && push.unique_until == Some(UniqueUntil::Started)
+            && phase == TransactionPhase::Running
+            && let Some(id) = push.id
+        {
+            PENDING.with_borrow_mut(|p| p.log.add(push, id));
             result.duplicate = false;
         }
     }
-    count_duplicates(&tables, &pushes, &results)?;
+    count_duplicates(tables, pushes, &results)?;
     Ok(stored)
 }
 
 /// Counts duplicate pushes in the statistics of their queues. A client is not told about a duplicate that is detected
 /// after its push has returned.
 pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]) -> Result<()> {
-    let mut duplicates: HashMap<(u128, &str), i64> = HashMap::new();
+    let mut duplicates: HashMap<(u128, &str), i64> = HashMap::default();
     for (push, result) in pushes.iter().zip(results) {
         if result.duplicate {
             *duplicates.entry((push.tenant, &push.queue)).or_default() += 1;
@@ -220,23 +258,4 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
         crate::tables::queue::count_duplicates(tables, *tenant, queue, *n)?;
     }
     Ok(())
-}
-
-/// Copies the borrowed strings of a push, so that the push can stay in memory until the commit.
-pub fn owned(push: Push<'_>) -> Push<'static> {
-    let own = |c: Cow<'_, str>| Cow::Owned(c.into_owned());
-    Push {
-        tenant: push.tenant,
-        queue: own(push.queue),
-        partition: own(push.partition),
-        payload: own(push.payload),
-        transaction_id: push.transaction_id.map(own),
-        unique_until: push.unique_until,
-        trace_id: push.trace_id,
-        headers: push.headers.map(own),
-        producer: push.producer.map(own),
-        by_broker: push.by_broker,
-        interface: push.interface,
-        id: push.id,
-    }
 }

@@ -8,9 +8,8 @@ use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUnti
 use crate::broker::produce::pending::{self, Added};
 use crate::broker::produce::unique::{self, Caller};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::clock;
 use crate::pg::table::Tables;
-use crate::pg::transaction::nest_level;
+use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::{partition, queue};
 use queen_core::options::Interface;
@@ -27,7 +26,7 @@ pub struct Deferred {
     pub original: Option<(u128, i64)>,
 }
 
-/// Keeps a push in memory until the transaction commits. Returns an error if the queue's encryption key
+/// Keeps a push until the transaction commits. Returns an error if the queue's encryption key
 /// is missing, because the commit would otherwise fail.
 pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
     let queue = match &push.transaction_id {
@@ -51,13 +50,14 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
             // With `UniqueUntil::Started`, keep a duplicate push in memory, and check it again at commit, because it
             // stops being a duplicate if a consumer gets the original message before then.
             if push.unique_until == Some(UniqueUntil::Started) {
-                pending::add(pending::owned(push), nest_level());
+                pending::add(&push);
             }
+            transaction::note_confirmation();
             let place = Some((partition.id, original.offset));
             return Ok(Deferred { message_id: original.message_id, duplicate: true, original: place });
         }
     }
-    let (message_id, duplicate) = match pending::add(pending::owned(push), nest_level()) {
+    let (message_id, duplicate) = match pending::add(&push) {
         Added::Queued(id) => (id, false),
         Added::Duplicate(id) => (id, true),
     };

@@ -106,7 +106,10 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     let seconds =
         queue.as_ref().map_or_else(|| QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
     let window = i64::from(seconds) * 1_000_000;
-    let duplicate = |message_id| Ok(Scheduled { message_id, deliver_at: due_at, replaced: false, duplicate: true });
+    let duplicate = |message_id| {
+        transaction::note_confirmation();
+        Ok(Scheduled { message_id, deliver_at: due_at, replaced: false, duplicate: true })
+    };
     if let (None, Some(transaction_id), 1..) = (key, new.transaction_id, window) {
         // Look at the timers first, so that one that fires meanwhile is found in its partition.
         // An old snapshot may show a timer that is cancelled, and reading it could fail a serializable transaction.

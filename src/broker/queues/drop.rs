@@ -43,15 +43,11 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
     delivery_hints::remove_of_queue(queue.qid);
     position::remove_all(tables, &subscription::of_queue(tables, queue.qid));
     partition::prevent_creation(queue.qid);
-    delete(
-        queue.qid,
-        &[
-            // Wait until all transactions that have locked the queue's row, for example to create a partition, have
-            // ended.
-            "SELECT FROM queen.queue WHERE qid = $1 FOR UPDATE",
-            "SELECT pid FROM queen.partition WHERE qid = $1 ORDER BY name FOR UPDATE",
-        ],
-    );
+    // Wait until all transactions that have locked the queue's row, for example to create a partition, have ended.
+    delete(queue.qid, &["SELECT FROM queen.queue WHERE qid = $1 FOR UPDATE"]);
+    partition::exclude_all_appends(tables, queue.qid);
+    // Retention keeps a partition with a weaker lock.
+    delete(queue.qid, &["SELECT pid FROM queen.partition WHERE qid = $1 ORDER BY name FOR UPDATE"]);
     delivery_hints::remove_of_queue(queue.qid);
     delete(
         queue.qid,

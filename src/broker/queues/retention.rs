@@ -10,12 +10,12 @@ use crate::broker::position::progress::Readers;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
-use crate::pg::row::Lock;
+use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{segment, subscription, transaction_id};
+use crate::tables::{overlap, segment, subscription, transaction_id};
 use std::cell::LazyCell;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
@@ -95,7 +95,7 @@ fn drop_empty(tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
     let now = clock::now();
     let mut unsettled = readers.all.iter().flat_map(|reader| reader.progress(now).unsettled);
     if unsettled.any(|delivery| delivery.is_leased(now))
-        || partition::try_lock_for_append(tables, partition) != Lock::Held
+        || !partition::exclude_appends(tables, partition, IfLocked::Skip)
     {
         return;
     }
@@ -123,17 +123,23 @@ fn trim(
 ) -> Trimmed {
     // Begin behind the rows that are deleted already, which the index keeps until vacuum.
     let first = segment::trimmed(tables, partition.pid) + 1;
-    let mut next = first;
+    let mut oldest = None;
+    segment::heads(tables, partition.pid, first, i64::MAX, |head| oldest.replace(head).is_some());
+    match oldest {
+        None => return Trimmed::WasEmpty,
+        Some(oldest) if !is_expired(&oldest) => return Trimmed::Done,
+        Some(_) => {}
+    }
+    let (mut next, end) = (first, overlap::settled_tail(tables, partition.pid).offset);
     let outcome = loop {
         let began = clock::now();
-        let (mut expired, mut is_empty) = (Vec::new(), next == first);
-        segment::heads(tables, partition.pid, next, |head| {
-            is_empty = false;
+        let mut expired = Vec::new();
+        segment::heads(tables, partition.pid, next, end, |head| {
             let is_taken = expired.len() < BATCH_SEGMENTS && is_expired(&head);
             expired.extend(is_taken.then_some(head));
             is_taken
         });
-        let Some(last) = expired.last() else { break if is_empty { Trimmed::WasEmpty } else { Trimmed::Done } };
+        let Some(last) = expired.last() else { break Trimmed::Done };
         if !partition::keep(tables, partition) {
             break Trimmed::Done;
         }

@@ -4,6 +4,7 @@ use crate::broker::consume::segment_cache;
 use crate::broker::dead_letters::file::Found;
 use crate::error::{Error, Result};
 use crate::pg::table::Tables;
+use crate::tables::overlap;
 use crate::tables::segment::{self, Stored};
 use queen_core::id;
 use queen_core::segment::{DecompressedSegment, Segment, transaction_hash};
@@ -122,7 +123,7 @@ pub fn span_segments(tables: &Tables, pid: i64, committed: i64, end: i64) -> Res
         let from = committed.max(segment::trimmed(tables, pid)) + 1;
         let mut walk = |start| {
             stored.clear();
-            segment::walk(tables, pid, start, end, |segment| {
+            overlap::walk(tables, pid, start, end, |segment| {
                 let more = segment.end() < end;
                 stored.push(segment);
                 Ok(more)

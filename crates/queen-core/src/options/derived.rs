@@ -1,6 +1,6 @@
 //! What the broker derives from the options of a queue.
 
-use super::{Parallel, QueueOptions, retry_options};
+use super::{Overlap, Parallel, QueueOptions, retry_options};
 use crate::rate_limit::RateLimit;
 
 /// How many messages of parallel partitions the consumers of a group process at the same time. 0 means no limit.
@@ -57,5 +57,14 @@ impl QueueOptions {
     /// `dlq_after_max_retries` is true.
     pub fn dead_letter_enabled(&self) -> bool {
         self.dead_letter_queue || self.dlq_after_max_retries
+    }
+
+    /// Returns whether appends overlap in the partition with this name.
+    pub fn appends_overlap(&self, partition: &str) -> bool {
+        match self.overlapping_pushes {
+            Overlap::None => false,
+            Overlap::Parallel => self.parallel.includes(partition),
+            Overlap::All => true,
+        }
     }
 }

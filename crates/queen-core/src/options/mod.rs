@@ -25,7 +25,7 @@ pub use derived::ConcurrencyLimits;
 pub use error::OptionsError;
 pub use retry_options::{Backoff, Jitter, policy_json as retry_policy_json};
 pub use table::{OPTION_NAMES, QueueOptions};
-pub use values::{DeadLetterPayload, Parallel};
+pub use values::{DeadLetterPayload, Overlap, Parallel};
 
 /// Maximum duration of a lease: 7 days.
 pub const MAX_LEASE_SECONDS: i32 = 604_800;

@@ -13,7 +13,7 @@ use super::readers::{
     Clamped, Flag, FunctionName, Label, PathList, PayloadWord, QueueOrSuffix, Reader, RuleList, Share, SinkName,
     Within, Word,
 };
-use super::{Backoff, DeadLetterPayload, Jitter, MAX_LEASE_SECONDS, OptionsError, Parallel};
+use super::{Backoff, DeadLetterPayload, Jitter, MAX_LEASE_SECONDS, OptionsError, Overlap, Parallel};
 use crate::classify::Rule;
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use serde_json::Value;
@@ -195,4 +195,8 @@ queue_options! {
     /// The period of `rateLimit`.
     "ratePeriodSeconds" => rate_period_seconds: i32 = 1, POSITIVE, Limits,
         effect: Effect::Unless(|options, _| options.rate_limit == 0, "rateLimit is 0, so there is no limit");
+
+    /// In which partitions [pushes commit together](options.md#overlapping-pushes) instead of one after the other. Their
+    /// offsets can have holes.
+    "overlappingPushes" => overlapping_pushes: Overlap = Overlap::Parallel, Word(&["none", "parallel", "all"]), Storage;
 }

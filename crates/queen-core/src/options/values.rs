@@ -1,4 +1,4 @@
-//! The types of the options `parallel` and `deadLetterPayload`.
+//! The types of the options `parallel`, `overlappingPushes` and `deadLetterPayload`.
 
 use crate::payload::DEFAULT_PARTITION;
 use crate::priority;
@@ -37,6 +37,19 @@ impl Parallel {
             Self::All => true,
         }
     }
+}
+
+/// In which partitions a push need not wait until the one before it has committed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Overlap {
+    /// In none, so offsets have no holes.
+    None,
+    /// In the parallel ones, whose consumers see no order of offsets.
+    #[default]
+    Parallel,
+    /// In all, also in ordered ones.
+    All,
 }
 
 /// How dead letters store payloads and headers.

@@ -55,7 +55,8 @@ pub(super) fn claim(
     };
     // A push writes no hint for a group that seems to be behind. So move the cursor past the messages that retention has
     // deleted before the caller deletes the hint.
-    let is_drained = matches!((&read, found_by), (Ok(Deliverable::Nothing), FoundBy::Hint(..)));
+    let is_drained =
+        matches!((&read, found_by), (Ok(Deliverable::Nothing | Deliverable::Uncommitted(_)), FoundBy::Hint(..)));
     let trimmed = if is_drained { segment::trimmed(tables, cursor.pid) } else { -1 };
     let is_behind =
         trimmed >= 0 && (cursor.committed < trimmed || (!cursor.is_stored() && cursor.committed == trimmed));

@@ -112,7 +112,9 @@ impl Pop<'_, '_> {
             }
             Ok(Deliverable::Later(time)) => self.not_before = Some(time),
             // A push writes no hint for a group that seems to be behind, so pass what retention has deleted.
-            Ok(Deliverable::Nothing) => self.held.received.take_upto(segment::trimmed(self.consumer.tables, pid)),
+            Ok(Deliverable::Nothing | Deliverable::Uncommitted(_)) => {
+                self.held.received.take_upto(segment::trimmed(self.consumer.tables, pid))
+            }
             Err(e) if e.kind == ErrorKind::InvalidKey => self.key_error = Some(e),
             // Return the redeliveries, and let the next pop report the damage.
             Err(_) if !self.batches.is_empty() => self.has_more = true,
@@ -201,8 +203,8 @@ impl Pop<'_, '_> {
                 let trimmed = segment::trimmed(self.consumer.tables, delivery.pid);
                 rest.first = if trimmed >= rest.first { trimmed + 1 } else { rest.last + 1 };
             }
-            Ok(Deliverable::Later(time)) if time > self.now => rest.due_at = time,
-            Ok(Deliverable::Later(_)) => {}
+            Ok(Deliverable::Later(time) | Deliverable::Uncommitted(time)) if time > self.now => rest.due_at = time,
+            Ok(Deliverable::Later(_) | Deliverable::Uncommitted(_)) => {}
             Err(e) if e.kind == ErrorKind::InvalidKey => self.key_error = Some(e),
             Err(e) => {
                 pgrx::warning!("messages could not be delivered again, the next attempt is in a minute: {}", e.message);

@@ -6,8 +6,11 @@ use crate::broker::consume::delivery_hints::{WINDOW_FULL, due_at};
 use crate::broker::consume::segment_cache::{self, ClaimedSegment};
 use crate::broker::position::Consumer;
 use crate::error::Result;
+use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
-use crate::tables::segment;
+use crate::pg::statement_snapshot::StatementSnapshot;
+use crate::tables::overlap::{self, Gap};
+use crate::tables::segment::{self, Head};
 use queen_core::delivery_counts::DeliveryCounts;
 use queen_core::lease_keys::LeaseKeys;
 use std::cell::LazyCell;
@@ -17,7 +20,11 @@ use undeliverable::Next;
 /// JSON must not exceed PostgreSQL's limit of 1 GB per value.
 const POP_BYTES: usize = 64 << 20;
 
-/// How many more messages and bytes a pop may claim.
+/// Pause before a message of an open append is tried again, if its group has received it, in microseconds. That takes a
+/// cancel of a later message.
+const OPEN_RECHECK: i64 = 20_000;
+
+/// How many more messages and bytes a pop may claim, and of which transactions.
 pub struct Budget {
     pub messages: i64,
     bytes: usize,
@@ -28,13 +35,25 @@ pub struct Budget {
     is_full: bool,
     /// The keys that the pop has leased, or `None` if they cannot be confused.
     pub keys: Option<LeaseKeys>,
+    pub caller: StatementSnapshot,
+    /// The commits of the claimed messages. The pop waits for them when it has unlocked the position.
+    pub unflushed: Unflushed,
 }
 
 impl Budget {
     /// `max_bytes` limits the sum of [`segment_cache::size`].
     pub fn new(batch: i32, max_bytes: Option<usize>) -> Budget {
         let (bytes, exact_bytes) = (max_bytes.unwrap_or(POP_BYTES).min(POP_BYTES), max_bytes.is_some());
-        Budget { messages: i64::from(batch), bytes, exact_bytes, has_messages: false, is_full: false, keys: None }
+        Budget {
+            messages: i64::from(batch),
+            bytes,
+            exact_bytes,
+            has_messages: false,
+            is_full: false,
+            keys: None,
+            caller: StatementSnapshot::SEES_ALL,
+            unflushed: Unflushed::default(),
+        }
     }
 
     pub fn is_spent(&self) -> bool {
@@ -91,6 +110,9 @@ pub enum Deliverable {
     Messages(Messages),
     /// The range has messages, but this pop can deliver none, and no pop can before this time.
     Later(i64),
+    /// The next message is uncommitted, or is so for the calling statement. The time is when to try again, if no commit
+    /// brings a hint for it.
+    Uncommitted(i64),
     Nothing,
 }
 
@@ -103,6 +125,11 @@ pub fn readable_at(consumer: &Consumer<'_>, from: i64, now: i64) -> Result<Optio
         written_at = Some(head.created_at);
         Ok(false)
     })?;
+    if written_at.is_none()
+        && let Gap::Hole(next) = overlap::gap_at(tables, pid, first)
+    {
+        written_at = segment::at_or_before(tables, pid, next).map(|head| head.created_at);
+    }
     let held_back = |at| delayed_until(consumer, at, now).or_else(|| gathered_until(consumer, from - 1, at, now));
     Ok(written_at.map(|at| held_back(at).unwrap_or(now)))
 }
@@ -155,7 +182,7 @@ impl<'a> Reader<'a> {
         let pid = self.consumer.partition.pid;
         // Only a pop that finds no message must ask whether retention has deleted it.
         let trimmed = LazyCell::new(|| segment::trimmed(self.consumer.tables, pid));
-        let mut first_kept = 0;
+        let (mut first_kept, mut hole) = (0, None);
         let mut found = loop {
             let from = first_kept.max(range.after + 1);
             if from > range.upto {
@@ -167,7 +194,15 @@ impl<'a> Reader<'a> {
                     first_kept = *trimmed + 1;
                     continue;
                 }
-                nothing => return Ok(nothing),
+                Deliverable::Nothing => match overlap::gap_at(self.consumer.tables, pid, from) {
+                    Gap::Hole(next) => {
+                        (first_kept, hole) = (next, Some((from, next - 1)));
+                        continue;
+                    }
+                    Gap::Open => return Ok(Deliverable::Uncommitted(self.now + OPEN_RECHECK)),
+                    Gap::NoMessage => return Ok(Deliverable::Nothing),
+                },
+                other => return Ok(other),
             };
             if let Some(time) = gathered_until(self.consumer, range.after, found.written_at, self.now) {
                 return Ok(Deliverable::Later(time));
@@ -187,6 +222,9 @@ impl<'a> Reader<'a> {
                 None => {}
             }
         }
+        if let Some((first, last)) = hole {
+            pgrx::log!("queen: a pop passes offsets {first} to {last} of partition key {pid}, whose push has failed");
+        }
         budget.messages -= found.last - found.first + 1;
         budget.bytes = budget.bytes.saturating_sub(found.bytes);
         budget.has_messages = true;
@@ -197,7 +235,7 @@ impl<'a> Reader<'a> {
     fn walk(&self, Offsets { from, upto }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
         let (tables, pid) = (self.consumer.tables, self.consumer.partition.pid);
         let mut segments: Vec<ClaimedSegment> = Vec::new();
-        let (mut bytes, mut later) = (0, None);
+        let (mut bytes, mut stop) = (0, None);
         let mut last = upto.min(from.saturating_add(budget.messages - 1));
         // Starting at the first offset of a cached segment saves two index scans.
         let start = segment_cache::base_of(pid, from).unwrap_or(from);
@@ -206,10 +244,14 @@ impl<'a> Reader<'a> {
             if head.end < from {
                 return Ok(true);
             }
-            later = delayed_until(self.consumer, head.created_at, self.now);
-            if later.is_some() {
+            stop = delayed_until(self.consumer, head.created_at, self.now).map(Deliverable::Later);
+            if stop.is_none() && !budget.caller.sees(head.origin) {
+                stop = Some(Deliverable::Uncommitted(self.now));
+            }
+            if stop.is_some() {
                 return Ok(false);
             }
+            budget.unflushed.add(head.origin);
             let segment = segment_cache::load(pid, head, load);
             let measured = segment.check().and_then(|raw| {
                 let (end, counted) = (segment.end.min(last), segment.counted_bytes(raw, budget.exact_bytes));
@@ -225,7 +267,7 @@ impl<'a> Reader<'a> {
                 Err(_) => return Ok(false),
             };
             if fits < segment.end.min(last) {
-                (budget.is_full, last, later) = (true, fits, Some(self.now));
+                (budget.is_full, last, stop) = (true, fits, Some(Deliverable::Later(self.now)));
             }
             if fits >= segment.base.max(from) {
                 bytes += more;
@@ -234,28 +276,39 @@ impl<'a> Reader<'a> {
             Ok(fits < last && bytes < budget.bytes)
         })?;
         let Some((oldest, newest)) = segments.first().zip(segments.last()) else {
-            return Ok(later.map_or(Deliverable::Nothing, Deliverable::Later));
+            return Ok(stop.unwrap_or(Deliverable::Nothing));
         };
         let (first, last, written_at) = (from, newest.end.min(last), oldest.created_at);
         Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
     }
 
-    /// Offsets become visible in order, so no message can appear later below the one that this returns.
+    /// Reads only up to the first open append, so no message can appear later below the one that this returns.
     fn last(&self, Offsets { from, .. }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
         let (tables, pid, now) = (self.consumer.tables, self.consumer.partition.pid, self.now);
-        let tail = segment::tail(tables, pid, Visibility::CommittedNow);
-        let Some(oldest) = tail.written_at.and_then(|_| segment::at_or_before(tables, pid, from)) else {
-            return Ok(Deliverable::Nothing);
-        };
+        let tail = overlap::settled_tail(tables, pid);
+        let oldest =
+            tail.written_at.filter(|_| tail.offset >= from).and_then(|_| segment::at_or_before(tables, pid, from));
+        // The caller passes a hole, so that the lease begins with a message.
+        let is_in_hole =
+            |before: &Head| before.end < from && matches!(overlap::gap_at(tables, pid, from), Gap::Hole(_));
+        let Some(oldest) = oldest.filter(|oldest| !is_in_hole(oldest)) else { return Ok(Deliverable::Nothing) };
         let delay = i64::from(self.consumer.queue.options.delayed_processing) * 1_000_000;
-        let invisible = if delay > 0 { segment::first_since(tables, pid, now - delay + 1) } else { None };
-        let last = invisible.map_or(tail.offset, |base| base - 1);
+        let invisible = if delay > 0 { segment::first_since_upto(tables, pid, now - delay + 1, tail) } else { None };
+        let mut last = invisible.map_or(tail.offset, |base| base - 1);
         if last < from {
-            let is_delayed = tail.offset >= from;
-            return Ok(if is_delayed { Deliverable::Later(oldest.created_at + delay) } else { Deliverable::Nothing });
+            return Ok(Deliverable::Later(oldest.created_at + delay));
         }
-        // Retention may just have deleted the message.
-        let Some(stored) = segment::holding(tables, pid, last) else { return Ok(Deliverable::Nothing) };
+        let mut without_message = Deliverable::Nothing;
+        let stored = loop {
+            // Retention may just have deleted the message, and `last` may lie in a hole.
+            match segment::stored_at_or_before(tables, pid, last).filter(|stored| stored.end() >= from) {
+                Some(stored) if budget.caller.sees(stored.origin) => break stored,
+                Some(stored) => (last, without_message) = (stored.base - 1, Deliverable::Uncommitted(now)),
+                None => return Ok(without_message),
+            }
+        };
+        let last = stored.end();
+        budget.unflushed.add(stored.origin);
         let segment = segment_cache::single(&stored, last)?;
         let bytes = segment.check()?;
         if budget.exact_bytes && budget.has_messages && bytes > budget.bytes {

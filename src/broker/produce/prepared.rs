@@ -1,0 +1,60 @@
+//! Keeps `PREPARE TRANSACTION` from waiting for a parallel partition.
+//!
+//! A prepared transaction holds its partitions until its coordinator commits it. Two that are prepared in two databases
+//! at once could wait for each other, and neither server would see the deadlock. So messages whose partition is held
+//! become timers that are due at once. They keep their ids.
+
+use crate::broker::produce::message::{Push, Pushed};
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::settings;
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::Queue;
+use crate::tables::timer::{self, NewTimer};
+use queen_core::envelope::KeyRing;
+
+/// Returns whether a timer can do the same as these pushes, which go to one partition.
+pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[usize]) -> bool {
+    let fits_a_timer = |push: &Push<'_>| push.id.is_some() && push.unique_until.is_none() && !push.by_broker;
+    settings::fire_timers()
+        && queue.options.parallel.includes(&pushes[of_partition[0]].partition)
+        && of_partition.iter().all(|&i| fits_a_timer(&pushes[i]))
+}
+
+/// Stores the pushes as timers. Their results have no offset.
+pub(super) fn put_off(
+    tables: &Tables,
+    partition: &Partition,
+    sealer: Option<&KeyRing>,
+    pushes: &[Push<'_>],
+    of_partition: &[usize],
+    results: &mut [Option<Pushed>],
+) -> Result<()> {
+    // The caller may go on to other partitions, and relies on having locked the queue with this one.
+    partition::prevent_drop(tables, partition.qid);
+    let now = clock::now();
+    for &i in of_partition {
+        let (push, message_id) = (&pushes[i], pushes[i].id.unwrap_or_default());
+        let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
+        timer::put(&NewTimer {
+            tenant: push.tenant,
+            queue: &push.queue,
+            key: None,
+            partition: &push.partition,
+            deliver_at: now,
+            message_id,
+            transaction_id: push.transaction_id.as_deref(),
+            payload: sealed.as_deref().unwrap_or(&push.payload),
+            is_encrypted: sealed.is_some(),
+            headers: push.headers.as_deref(),
+            trace_id: push.trace_id,
+            producer: push.producer.as_deref(),
+            interface: push.interface,
+            now,
+        });
+        results[i] = Some(Pushed { message_id, partition_id: partition.id, offset: -1, duplicate: false });
+    }
+    transaction::wake_worker_at(now);
+    Ok(())
+}

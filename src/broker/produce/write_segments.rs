@@ -1,0 +1,255 @@
+//! Writes pushes to a partition that the transaction holds, without their duplicates. A segment is one row that contains
+//! consecutive messages of a partition.
+
+use crate::broker::consume::delivery_hints::Appended;
+use crate::broker::inspect::{find_message, late_ids};
+use crate::broker::produce::message::{Push, Pushed, TransactionPhase, new_message_ids_in};
+use crate::broker::produce::unique::{self, Caller};
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::pg::{append_offers, clock, transaction, turn};
+use crate::settings;
+use crate::tables::overlap::{self, End};
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::Queue;
+use crate::tables::segment::{self, NewSegment};
+use crate::tables::transaction_id;
+use foldhash::HashMap;
+use queen_core::id::{self, PartitionTag};
+use queen_core::segment::{NewFrame, encode, transaction_hash};
+use std::cell::RefCell;
+use std::collections::hash_map::Entry;
+
+thread_local! {
+    /// The first offset that this transaction has appended to each partition, for queues without a deduplication
+    /// window.
+    static FIRST_OFFSETS: RefCell<HashMap<i64, i64>> = RefCell::default();
+}
+
+/// Returns the offset of the first message that this transaction has appended to the partition. On the transaction's
+/// first append to a partition, records `offset` as its first offset there, and returns `None`.
+fn first_offset(pid: i64, offset: i64) -> Option<i64> {
+    FIRST_OFFSETS.with_borrow_mut(|first| match first.entry(pid) {
+        Entry::Occupied(first) => Some(*first.get()),
+        Entry::Vacant(none) => {
+            none.insert(offset);
+            None
+        }
+    })
+}
+
+/// Forgets which offsets this transaction has appended, when it ends or rolls back to a savepoint.
+pub fn forget_first_offsets() {
+    FIRST_OFFSETS.with_borrow_mut(|first| {
+        if !first.is_empty() {
+            *first = HashMap::default();
+        }
+    });
+}
+
+/// Maximum uncompressed size in bytes of a segment with several messages. A larger one would not fit into the segment
+/// cache, so each small pop would decompress it again.
+const SEGMENT_BYTES: usize = 448 << 10;
+/// What a message adds to a segment besides its texts, at most.
+const MESSAGE_BYTES: usize = 64;
+
+/// The indexes of the pushes to store, and the duplicates within the same batch of pushes. Each duplicate is a pair of
+/// indexes: the repeated push and the original push.
+type Deduplicated = (Vec<usize>, Vec<(usize, usize)>);
+
+pub(super) struct Writer<'a> {
+    pub tables: &'a Tables,
+    pub pushes: &'a [Push<'a>],
+    pub queue: &'a Queue,
+    pub partition: &'a Partition,
+    pub sealer: Option<&'a queen_core::envelope::KeyRing>,
+    pub phase: TransactionPhase,
+    /// Whether it may also store the messages of sessions that wait for the partition (see [`append_offers`]).
+    pub may_share: bool,
+}
+
+impl Writer<'_> {
+    /// Appends the messages of `pushes` whose indexes are in `of_partition`, except duplicates. Returns `None` if all
+    /// messages are duplicates.
+    pub fn append(&self, of_partition: &[usize], results: &mut [Option<Pushed>]) -> Result<Option<Appended>> {
+        let (tables, pid) = (self.tables, self.partition.pid);
+        let mut before = overlap::end(tables, pid);
+        if before.open_from.is_some_and(|from| self.wait_for_originals(of_partition, from)) {
+            before = overlap::end(tables, pid);
+        }
+        let created_at = clock::now().max(before.tail.written_at.map_or(i64::MIN, |at| at + 1));
+        let (fresh, repetitions) = self.deduplicate(of_partition, before.tail, created_at, results)?;
+        let end = (!fresh.is_empty()).then(|| self.write(&fresh, before, created_at, results)).transpose()?;
+        for (repetition, original) in repetitions {
+            results[repetition] = results[original].map(|r| Pushed { duplicate: true, ..r });
+        }
+        if end.is_some() && before.open_from.is_some() {
+            turn::note_predecessors(pid);
+        }
+        Ok(end.map(|end| Appended { before: before.settled, end, messages: end - before.tail.offset, created_at }))
+    }
+
+    /// Waits for the open appends that have a key of these pushes, because they may still fail. Returns whether there
+    /// was one.
+    fn wait_for_originals(&self, of_partition: &[usize], open_from: i64) -> bool {
+        let Writer { tables, pushes, queue, partition, .. } = *self;
+        let can_be_duplicate = |push: &&Push<'_>| queue.options.dedup_window_seconds > 0 || push.unique_until.is_some();
+        let keys = of_partition.iter().map(|&i| &pushes[i]).filter(can_be_duplicate);
+        let mut has_waited = false;
+        for key in keys.filter_map(|push| push.transaction_id.as_deref()) {
+            // A message without a key has its id as key.
+            let id = id::parse_canonical(key).filter(|&id| {
+                id::unix_micros(id).is_some() && PartitionTag::of(id) == Some(partition::tag(&partition.name))
+            });
+            while let Some(other) = overlap::open_with_key(tables, partition.pid, transaction_hash(key))
+                .or_else(|| overlap::open_with_id(tables, partition.pid, open_from, id?))
+            {
+                other.wait();
+                has_waited = true;
+            }
+        }
+        has_waited
+    }
+
+    /// Finds the pushes that duplicate a stored message, marks them in `results`, and returns the other pushes.
+    fn deduplicate(
+        &self,
+        of_partition: &[usize],
+        before: segment::Tail,
+        created_at: i64,
+        results: &mut [Option<Pushed>],
+    ) -> Result<Deduplicated> {
+        let Writer { tables, pushes, queue, partition, phase, .. } = *self;
+        let window = i64::from(queue.options.dedup_window_seconds) * 1_000_000;
+
+        let own = if window > 0 { None } else { first_offset(partition.pid, before.offset + 1) };
+        let mut fresh: Vec<usize> = Vec::with_capacity(of_partition.len());
+        let mut first_with: HashMap<&str, usize> = HashMap::default();
+        let mut repetitions: Vec<(usize, usize)> = Vec::new();
+        for &i in of_partition {
+            if let Some(wanted) = pushes[i].transaction_id.as_deref() {
+                if let Some(&original) = first_with.get(wanted) {
+                    repetitions.push((i, original));
+                    continue;
+                }
+                first_with.insert(wanted, i);
+                // If the queue has no deduplication window, search for duplicates only among the messages that this
+                // transaction has stored.
+                let original = match own {
+                    _ if let Some(until) = pushes[i].unique_until => {
+                        unique::original(tables, queue, partition, wanted, until, Caller::Append(phase))?
+                    }
+                    _ if window > 0 => find_message::duplicate(tables, partition.pid, wanted, created_at - window)?,
+                    Some(first) => {
+                        find_message::find(tables, partition.pid, wanted)?.into_iter().find(|f| f.offset >= first)
+                    }
+                    None => None,
+                };
+                if let Some(original) = original {
+                    transaction::note_confirmation();
+                    results[i] = Some(Pushed {
+                        message_id: original.message_id,
+                        partition_id: partition.id,
+                        offset: original.offset,
+                        duplicate: true,
+                    });
+                    continue;
+                }
+            }
+            fresh.push(i);
+        }
+
+        Ok((fresh, repetitions))
+    }
+
+    /// Writes the messages to the table `segment`. Returns the offset of the last written message.
+    fn write(
+        &self,
+        fresh: &[usize],
+        End { tail: before, open_from, .. }: End,
+        created_at: i64,
+        results: &mut [Option<Pushed>],
+    ) -> Result<i64> {
+        let Writer { tables, pushes, partition, sealer, may_share, .. } = *self;
+        let without_id = fresh.iter().filter(|&&i| pushes[i].id.is_none()).count();
+        let mut next_id =
+            if without_id > 0 { new_message_ids_in(&partition.name, created_at, without_id as u64) } else { 0 };
+        let mut sealed = Vec::new();
+        if let Some(ring) = sealer {
+            for &i in fresh {
+                sealed.push(ring.encrypt(pushes[i].payload.as_bytes())?);
+            }
+        }
+        let mut frames: Vec<NewFrame<'_>> = Vec::with_capacity(fresh.len());
+        for (n, &i) in fresh.iter().enumerate() {
+            let push = &pushes[i];
+            let message_id = push.id.unwrap_or_else(|| {
+                next_id += 1;
+                next_id - 1
+            });
+            let explicit = push.transaction_id.as_deref().filter(|t| id::parse_canonical(t) != Some(message_id));
+            frames.push(NewFrame {
+                id: message_id,
+                transaction_id: explicit,
+                payload: sealed.get(n).map_or(push.payload.as_bytes(), |s| s.as_bytes()),
+                headers: push.headers.as_deref().map(str::as_bytes),
+                trace_id: push.trace_id,
+                producer: push.producer.as_deref(),
+                encrypted: sealer.is_some(),
+                by_broker: push.by_broker,
+            });
+        }
+        // Lock the tables before collecting the messages of waiting pushes, because a push cannot be cancelled once this
+        // session has collected its messages.
+        let takes = may_share && append_offers::any() && !turn::has(partition.pid) && tables.lock_for_append();
+        let offered = if takes { append_offers::take(partition.pid) } else { Vec::new() };
+        for taken in &offered {
+            taken.set_offset(before.offset + 1 + frames.len() as i64);
+            frames.extend(taken.messages.iter().map(|(id, payload)| NewFrame {
+                id,
+                transaction_id: None,
+                payload,
+                headers: None,
+                trace_id: None,
+                producer: None,
+                encrypted: false,
+                by_broker: false,
+            }));
+        }
+        let mut offset = before.offset + 1;
+        for (part, written_at) in split(&frames).into_iter().zip(created_at..) {
+            let data = encode(part, &settings::encode_options())?;
+            let new = NewSegment { base: offset, frames: part.len(), created_at: written_at, data: &data, open_from };
+            segment::insert(tables, partition.pid, &new);
+            late_ids::insert(tables, partition.pid, offset, part.iter().map(|frame| frame.id), written_at);
+            for frame in part {
+                if let Some(explicit) = frame.transaction_id {
+                    transaction_id::insert(tables, partition.pid, transaction_hash(explicit), offset);
+                }
+                if let Some(&at) = fresh.get((offset - before.offset - 1) as usize) {
+                    results[at] =
+                        Some(Pushed { message_id: frame.id, partition_id: partition.id, offset, duplicate: false });
+                }
+                offset += 1;
+            }
+        }
+        Ok(offset - 1)
+    }
+}
+
+/// Divides the messages among table rows of at most [`SEGMENT_BYTES`] each.
+fn split<'f, 'a>(frames: &'f [NewFrame<'a>]) -> Vec<&'f [NewFrame<'a>]> {
+    let mut parts = Vec::new();
+    let (mut start, mut bytes) = (0, 0);
+    for (i, frame) in frames.iter().enumerate() {
+        let texts = frame.transaction_id.map_or(0, str::len) + frame.producer.map_or(0, str::len);
+        let size = frame.payload.len() + frame.headers.map_or(0, <[u8]>::len) + texts + MESSAGE_BYTES;
+        if i > start && bytes + size > SEGMENT_BYTES {
+            parts.push(&frames[start..i]);
+            (start, bytes) = (i, 0);
+        }
+        bytes += size;
+    }
+    parts.push(&frames[start..]);
+    parts
+}

@@ -1,0 +1,70 @@
+//! Keeps consumers from getting a message whose commit is visible, but not on disk yet.
+//!
+//! Where appends do not overlap, a contended push releases its locks before it flushes its commit record (see
+//! [`super::commit_durability`]). Shared memory counts these commits, so that pops pay nothing while there is none.
+#![allow(unsafe_code)]
+
+use crate::pg::commit_durability;
+use crate::pg::row::Origin;
+use pgrx::pg_sys;
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
+
+static AREA: AtomicPtr<AtomicU32> = AtomicPtr::new(std::ptr::null_mut());
+/// Whether this backend's transaction is one of them.
+static IS_COUNTED: AtomicBool = AtomicBool::new(false);
+
+pub(super) const SIZE: usize = 128;
+
+/// # Safety
+/// `area` must point to [`SIZE`] bytes of shared memory that no other module uses, initially filled with zeros.
+pub(super) unsafe fn attach(area: *mut u8) {
+    AREA.store(area.cast(), Relaxed);
+}
+
+/// Returns the count, or `None` without shared memory.
+fn unflushed_commits() -> Option<&'static AtomicU32> {
+    // SAFETY: the pointer is null or that of `attach`. Zero is a valid count, and a backend never unmaps the memory.
+    unsafe { AREA.load(Relaxed).as_ref() }
+}
+
+/// Announces that this transaction's commit will be visible before it is on disk.
+pub(super) fn begin() {
+    if let Some(count) = unflushed_commits() {
+        IS_COUNTED.store(true, Relaxed);
+        count.fetch_add(1, SeqCst);
+    }
+}
+
+/// Ends what [`begin`] has announced, after the flush or a rollback.
+pub(super) fn end() {
+    if let Some(count) = unflushed_commits().filter(|_| IS_COUNTED.swap(false, Relaxed)) {
+        count.fetch_sub(1, SeqCst);
+    }
+}
+
+/// The commits of the rows that a call has read, as far as they may not be on disk.
+#[derive(Default)]
+pub struct Unflushed(pg_sys::XLogRecPtr);
+
+impl Unflushed {
+    pub fn add(&mut self, origin: Origin) {
+        // PostgreSQL marks a row as committed only when the commit is on disk.
+        if let Some(xid) = origin.unconfirmed_writer()
+            && unflushed_commits().is_none_or(|count| count.load(SeqCst) > 0)
+        {
+            // SAFETY: the row is not frozen, so the commit log still has its transaction.
+            self.0 = self.0.max(unsafe { pg_sys::TransactionIdGetCommitLSN(xid) });
+        }
+    }
+
+    /// Waits until these commits are on disk, unless the session has turned `synchronous_commit` off.
+    pub fn flush(&mut self) {
+        let position = std::mem::take(&mut self.0);
+        // SAFETY: the position is the end of a commit record that this server has written.
+        unsafe {
+            if position != 0 && commit_durability::is_synchronous() && !pg_sys::RecoveryInProgress() {
+                pg_sys::XLogFlush(position);
+            }
+        }
+    }
+}

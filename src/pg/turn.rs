@@ -1,0 +1,298 @@
+//! Lets appends to one partition overlap, so that their commits wait for the disk and for a standby together.
+//!
+//! An append holds the partition's **turn** until its commit begins, and a shared **mark** until its transaction has
+//! ended. After its commit it waits for its **predecessors**, which had a mark before it, so that its messages can be
+//! popped when `COMMIT` returns. "Appends that overlap" in `docs/internals/concurrency.md` has the whole protocol.
+#![allow(unsafe_code)]
+
+use crate::pg::advisory_lock::{self, Creation};
+use crate::pg::latch::wait_latch;
+use crate::pg::row::{IfLocked, Lock, Tid, block_of};
+use crate::pg::table::Table;
+use crate::pg::{clock, transaction};
+use pgrx::pg_sys;
+use std::cell::RefCell;
+
+/// Further partitions of a transaction get row locks, which need no room in PostgreSQL's lock table.
+const MAX_TURNS: usize = 8;
+/// How often an append sleeps and tries again before it queues for the turn. The pauses double from 0.1 ms. A queue
+/// hands the turn to a process that sleeps, and all others then queue behind it.
+const TRIES: u32 = 7;
+const EXCLUSIVE: pg_sys::LOCKMODE = pg_sys::ExclusiveLock as pg_sys::LOCKMODE;
+
+struct Turn {
+    pid: i64,
+    tag: pg_sys::LOCKTAG,
+    /// The nesting level of the (sub)transaction that owns the locks.
+    level: i32,
+}
+
+#[derive(Default)]
+struct State {
+    turns: Vec<Turn>,
+    predecessors: Vec<pg_sys::VirtualTransactionId>,
+    keeps_turns: bool,
+}
+
+thread_local! {
+    static STATE: RefCell<State> = RefCell::default();
+}
+
+/// Returns whether this transaction has the partition's turn.
+pub fn has(pid: i64) -> bool {
+    STATE.with_borrow(|state| state.turns.iter().any(|turn| turn.pid == pid))
+}
+
+/// Takes the turn and a mark of the partition whose row is at `tid`. Returns `None` if the caller must lock the row
+/// instead, which also tells whether it is gone.
+pub fn take(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+    if STATE.with_borrow(|state| state.turns.len()) >= MAX_TURNS {
+        return None;
+    }
+    let tag = tag(table, tid);
+    let lock = for_transaction(|| {
+        if !acquire(&tag, IfLocked::Skip) {
+            // The holder of the turn may be waiting for this transaction's row lock.
+            if matches!(row_state(table, tid, pid), RowState::Unknown) {
+                return None;
+            }
+            if !acquire_patiently(&tag, if_locked) {
+                return Some(Lock::Busy);
+            }
+        }
+        let marked = mark(table, tid, pid, if_locked);
+        if marked != Some(Lock::Held) {
+            release(&tag);
+        }
+        marked
+    });
+    if lock == Some(Lock::Held) {
+        STATE.with_borrow_mut(|state| state.turns.push(Turn { pid, tag, level: transaction::nest_level() }));
+    }
+    lock
+}
+
+/// Takes a mark once nobody has locked the row. Whoever locks it waits for all marks afterwards, so one of the two sees
+/// the other.
+fn mark(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+    loop {
+        if !advisory_lock::share(Creation::Appending(pid), if_locked) {
+            return Some(Lock::Busy);
+        }
+        let state = row_state(table, tid, pid);
+        if !matches!(state, RowState::Free) {
+            advisory_lock::unlock_shared(Creation::Appending(pid));
+        }
+        match state {
+            RowState::Free => return Some(Lock::Held),
+            RowState::Unknown => return None,
+            RowState::LockedBy(_) if if_locked == IfLocked::Skip => return Some(Lock::Busy),
+            RowState::LockedBy(xid) => transaction::wait_for(xid),
+        }
+    }
+}
+
+/// Returns whether all other transactions that have had the partition's turn have ended, or waits for that. The caller
+/// has locked the partition's row, so no further one gets a mark.
+pub fn have_ended(pid: i64, if_locked: IfLocked) -> bool {
+    advisory_lock::Guard::exclusive(Creation::Appending(pid), if_locked).is_some()
+}
+
+/// Remembers the transactions that have appended to the partition and have not ended. The caller has the turn.
+pub fn note_predecessors(pid: i64) {
+    let mut count = 0;
+    // SAFETY: `GetLockConflicts` allocates its result, which has `count` elements.
+    unsafe {
+        let list = pg_sys::GetLockConflicts(&advisory_lock::tag(&Creation::Appending(pid)), EXCLUSIVE, &mut count);
+        let found = std::slice::from_raw_parts(list, count as usize);
+        STATE.with_borrow_mut(|state| state.predecessors.extend_from_slice(found));
+        pg_sys::pfree(list.cast());
+    }
+}
+
+/// Makes this transaction keep its turns until it has ended.
+pub fn keep() {
+    STATE.with_borrow_mut(|state| state.keeps_turns = true);
+}
+
+/// Lets the next appends begin, just before the commit.
+pub(super) fn pass_on() {
+    let turns = STATE.with_borrow_mut(|state| if state.keeps_turns { Vec::new() } else { state.turns.split_off(0) });
+    turns.iter().for_each(|turn| for_transaction(|| release(&turn.tag)));
+}
+
+pub(super) fn has_predecessors() -> bool {
+    STATE.with_borrow(|state| !state.predecessors.is_empty())
+}
+
+/// Waits for the predecessors inside the transaction, which may read its own messages next, or be prepared.
+pub(super) fn wait_in_transaction() {
+    while let Some(other) = STATE.with_borrow(|state| state.predecessors.last().copied()) {
+        // SAFETY: the transaction is running, so it may wait for a lock.
+        unsafe { pg_sys::VirtualXactLock(other, true) };
+        STATE.with_borrow_mut(|state| state.predecessors.pop());
+    }
+}
+
+/// Waits for the predecessors after the commit, when its locks are gone. Waiting earlier would deadlock with one that
+/// needs the lock of `NOTIFY`. No error may be raised here, so a cancel or `lock_timeout` ends the wait with a warning.
+pub(super) fn wait_after_commit() {
+    let predecessors = STATE.with_borrow_mut(|state| std::mem::take(&mut state.predecessors));
+    let mut pauses = Pauses::default();
+    for other in predecessors.into_iter().rev() {
+        // SAFETY: without `wait`, `VirtualXactLock` only looks at the other process.
+        while unsafe { !pg_sys::VirtualXactLock(other, false) } {
+            if !pauses.sleep() {
+                pgrx::warning!(
+                    "the transaction has committed, but consumers get its messages only when an earlier push to the \
+                     same partition has ended"
+                );
+                return;
+            }
+        }
+    }
+}
+
+/// Polling wakes all successors of a commit at once, while a lock would wake them one after the other.
+#[derive(Default)]
+struct Pauses {
+    count: i64,
+    began: Option<i64>,
+}
+
+impl Pauses {
+    /// Sleeps a little longer than the last time. Returns `false` if the wait must end.
+    fn sleep(&mut self) -> bool {
+        let now = clock::now();
+        let waited = now - *self.began.get_or_insert(now);
+        // SAFETY: these variables belong to this process. A signal handler may set the two flags at any time.
+        unsafe {
+            let is_cancelled = (&raw const pg_sys::QueryCancelPending).read_volatile() != 0;
+            if is_cancelled {
+                pg_sys::QueryCancelPending = 0;
+            }
+            let timeout = i64::from(pg_sys::LockTimeout) * 1000;
+            if is_cancelled
+                || (&raw const pg_sys::ProcDiePending).read_volatile() != 0
+                || (1..=waited).contains(&timeout)
+            {
+                return false;
+            }
+        }
+        self.count += 1;
+        match self.count {
+            ..=2 => std::thread::yield_now(),
+            3..50 => std::thread::sleep(std::time::Duration::from_micros(20 * self.count as u64)),
+            _ => wait_latch((self.count / 50).min(5)),
+        }
+        true
+    }
+}
+
+pub(super) fn savepoint_released(level: i32) {
+    STATE.with_borrow_mut(|state| state.turns.iter_mut().for_each(|turn| turn.level = turn.level.min(level - 1)));
+}
+
+/// Forgets the turns that PostgreSQL releases with a savepoint.
+pub(super) fn savepoint_rolled_back(level: i32) {
+    STATE.with_borrow_mut(|state| state.turns.retain(|turn| turn.level < level));
+}
+
+/// Forgets the turns when the transaction ends. Only a commit still needs its predecessors.
+pub(super) fn end_transaction(has_committed: bool) {
+    STATE.with_borrow_mut(|state| {
+        state.turns.clear();
+        state.keeps_turns = false;
+        if !has_committed {
+            state.predecessors.clear();
+        }
+    });
+}
+
+/// The turn is the lock by which PostgreSQL queues those who wait for the row, so turns and row locks share one line.
+fn tag(table: &Table, tid: Tid) -> pg_sys::LOCKTAG {
+    // SAFETY: the table is open.
+    let id = unsafe { (*table.rel).rd_lockInfo.lockRelId };
+    pg_sys::LOCKTAG {
+        locktag_field1: id.dbId.to_u32(),
+        locktag_field2: id.relId.to_u32(),
+        locktag_field3: block_of(tid),
+        locktag_field4: tid.ip_posid,
+        locktag_type: pg_sys::LockTagType::LOCKTAG_TUPLE as u8,
+        locktag_lockmethodid: pg_sys::DEFAULT_LOCKMETHOD as u8,
+    }
+}
+
+fn acquire(tag: &pg_sys::LOCKTAG, if_locked: IfLocked) -> bool {
+    // SAFETY: PostgreSQL copies the tag, and releases the lock at the end of the transaction at the latest.
+    let result = unsafe { pg_sys::LockAcquire(tag, EXCLUSIVE, false, if_locked == IfLocked::Skip) };
+    result != pg_sys::LockAcquireResult::LOCKACQUIRE_NOT_AVAIL
+}
+
+fn acquire_patiently(tag: &pg_sys::LOCKTAG, if_locked: IfLocked) -> bool {
+    let try_later = |round: u32| {
+        std::thread::sleep(std::time::Duration::from_micros(100_u64 << round));
+        acquire(tag, IfLocked::Skip)
+    };
+    (0..TRIES).any(try_later) || acquire(tag, if_locked)
+}
+
+fn release(tag: &pg_sys::LOCKTAG) {
+    // SAFETY: PostgreSQL only warns if the lock is not held.
+    unsafe { pg_sys::LockRelease(tag, EXCLUSIVE, false) };
+}
+
+/// Runs `work` with the locks belonging to the (sub)transaction. Those of a portal could not be released at the commit.
+fn for_transaction<T>(work: impl FnOnce() -> T) -> T {
+    // SAFETY: a transaction is running. After an error, PostgreSQL resets the variable itself.
+    unsafe {
+        let before = pg_sys::CurrentResourceOwner;
+        pg_sys::CurrentResourceOwner = pg_sys::CurTransactionResourceOwner;
+        let result = work();
+        pg_sys::CurrentResourceOwner = before;
+        result
+    }
+}
+
+enum RowState {
+    /// Nobody has locked the row, except against its deletion.
+    Free,
+    LockedBy(pg_sys::TransactionId),
+    /// The row is gone, or locked by this transaction or by several.
+    Unknown,
+}
+
+/// Looks at the row at `tid`, whose first column must be `key`, without locking it.
+fn row_state(table: &Table, tid: Tid, key: i64) -> RowState {
+    // SAFETY: the page is pinned and locked while the row is read, and its line pointer is checked first. The table of
+    // partitions is never truncated by VACUUM, and begins with a bigint.
+    unsafe {
+        let buffer = pg_sys::ReadBuffer(table.rel, block_of(tid));
+        pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
+        let page = pg_sys::BufferGetPage(buffer);
+        let mut state = RowState::Unknown;
+        if (1..=pg_sys::PageGetMaxOffsetNumber(page)).contains(&tid.ip_posid)
+            && let item = pg_sys::PageGetItemId(page, tid.ip_posid)
+            && (*item).lp_flags() == pg_sys::LP_NORMAL
+            && let header = pg_sys::PageGetItem(page, item).cast::<pg_sys::HeapTupleHeaderData>()
+            && header.cast::<u8>().add(usize::from((*header).t_hoff)).cast::<i64>().read_unaligned() == key
+        {
+            let (t_len, oid) = ((*item).lp_len(), (*table.rel).rd_id);
+            let mut tuple = pg_sys::HeapTupleData { t_len, t_self: tid, t_tableOid: oid, t_data: header };
+            let result = pg_sys::HeapTupleSatisfiesUpdate(&mut tuple, pg_sys::CommandId::MAX, buffer);
+            let (mask, xmax) = (u32::from((*header).t_infomask), (*header).t_choice.t_heap.t_xmax);
+            let is_only_kept = mask & pg_sys::HEAP_XMAX_LOCK_ONLY != 0
+                && mask & pg_sys::HEAP_LOCK_MASK == pg_sys::HEAP_XMAX_KEYSHR_LOCK;
+            let is_of_one_other =
+                || mask & pg_sys::HEAP_XMAX_IS_MULTI == 0 && !pg_sys::TransactionIdIsCurrentTransactionId(xmax);
+            state = match result {
+                pg_sys::TM_Result::TM_Ok => RowState::Free,
+                pg_sys::TM_Result::TM_BeingModified if is_only_kept => RowState::Free,
+                pg_sys::TM_Result::TM_BeingModified if is_of_one_other() => RowState::LockedBy(xmax),
+                _ => RowState::Unknown,
+            };
+        }
+        pg_sys::UnlockReleaseBuffer(buffer);
+        state
+    }
+}
