@@ -19,15 +19,7 @@ const POP =
 
 export const TAKE = `${MESSAGE} FROM ${POP}, batch => $5) WHERE ${LOCK_TIMEOUT}`;
 
-/**
- * Takes each message with a lease of its own, and stops at the first empty pop. PostgreSQL could reuse the result of
- * `pop` if its arguments were constant. LIMIT keeps the estimated cost below the threshold of JIT compilation.
- */
-export const TAKE_ONE_BY_ONE = `WITH RECURSIVE taken AS (
-    (SELECT 1 AS n, * FROM ${POP}, batch => 1) LIMIT 1)
-    UNION ALL
-    SELECT n + 1, one.* FROM taken, LATERAL (SELECT * FROM ${POP}, batch => 1 + n * 0) LIMIT 1) one WHERE n < $5)
-  ${MESSAGE} FROM taken WHERE ${LOCK_TIMEOUT}`;
+export const TAKE_ONE_BY_ONE = `${MESSAGE} FROM ${POP}, batch => $5, lease_each => true) WHERE ${LOCK_TIMEOUT}`;
 
 export function messageOf(queue: string, row: Row): Message {
   const words = (row[3] as string).split(" ");

@@ -87,25 +87,11 @@ SELECT concat(json_build_object(
 
 /// Returns the statement that takes messages from any partitions of the queue.
 fn take_statement(request: &Take<'_>) -> String {
-    let places = "($1::json ->> 'places')::int";
-    let pop = |batch: &str| {
-        format!(
-            "queen.pop($1::json ->> 'queue', $1::json ->> 'group', batch => {batch}, max_partitions => 0,
-                       lease_seconds => ($1::json ->> 'lease')::int, subscription_mode => 'all', jsonb_payload => false)"
-        )
-    };
-    if !request.has_own_leases {
-        return format!("{MESSAGE} FROM {} m", pop(places));
-    }
-    // Stops at the first empty pop. PostgreSQL could reuse the result of `pop` if its arguments were constant. LIMIT keeps
-    // the estimated cost below the threshold of JIT compilation.
-    let (first, next) = (pop("1"), pop("1 + n * 0"));
     format!(
-        "WITH RECURSIVE m AS (
-             (SELECT 1 AS n, * FROM {first} LIMIT 1)
-             UNION ALL
-             SELECT n + 1, one.* FROM m, LATERAL (SELECT * FROM {next} LIMIT 1) one WHERE n < {places})
-         {MESSAGE} FROM m"
+        "{MESSAGE} FROM queen.pop($1::json ->> 'queue', $1::json ->> 'group', batch => ($1::json ->> 'places')::int,
+                                  max_partitions => 0, lease_seconds => ($1::json ->> 'lease')::int,
+                                  subscription_mode => 'all', jsonb_payload => false, lease_each => {}) m",
+        request.has_own_leases
     )
 }
 

@@ -27,15 +27,9 @@ jsonb_payload => false"""
 
 TAKE = f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, batch => %(places)s) WHERE {_LOCK_TIMEOUT}"
 
-# Takes each message with a lease of its own, and stops at the first empty pop. PostgreSQL could reuse the result of
-# `pop` if its arguments were constant. LIMIT keeps the estimated cost below the threshold of JIT compilation.
-TAKE_ONE_BY_ONE = f"""
-WITH RECURSIVE taken AS (
-    (SELECT 1 AS n, * FROM queen.pop({_POP_ARGUMENTS}, batch => 1) LIMIT 1)
-    UNION ALL
-    SELECT n + 1, one.* FROM taken, LATERAL (SELECT * FROM queen.pop({_POP_ARGUMENTS}, batch => 1 + n * 0) LIMIT 1) one
-     WHERE n < %(places)s)
-{_MESSAGE} FROM taken WHERE {_LOCK_TIMEOUT}"""
+TAKE_ONE_BY_ONE = (
+    f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, batch => %(places)s, lease_each => true) WHERE {_LOCK_TIMEOUT}"
+)
 
 SETTLE = f"SELECT index FROM queen.ack_batch(%(items)s::json, %(group)s) WHERE NOT success AND {_LOCK_TIMEOUT}"
 
