@@ -9,7 +9,7 @@ profile=${QUEEN_TEST_PROFILE:-quick}
 cargo=${CARGO:-cargo}
 
 # The layers that exercise the extension's use of PostgreSQL's C functions.
-assertion_layers=(sql semantics races model durability)
+assertion_layers=(sql semantics races model durability twin)
 
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --features queen-jobs/opentelemetry)

@@ -34,6 +34,7 @@ pub mod relay;
 pub mod releases;
 pub mod session;
 pub mod sidecar;
+pub mod stopped_commit;
 
 use std::collections::HashSet;
 use std::ffi::OsStr;

@@ -111,21 +111,27 @@ impl Session {
     }
 
     /// Returns the transaction ids of all stored messages of the queue by partition, in order of their offsets. Panics
-    /// if an offset is missing.
+    /// if an offset is missing, unless its append was still open when the next one was written.
     pub async fn stored_ids(&self, queue: &str) -> HashMap<String, Vec<String>> {
         let rows = self
             .rows(&format!(
-                "SELECT partition, \"offset\", transaction_id FROM queen.messages({}, max_rows => 1000000)
-                  ORDER BY partition, \"offset\"",
+                r#"SELECT partition, transaction_id, CASE WHEN "offset" = wanted THEN true ELSE EXISTS (
+                              SELECT FROM queen.segment s JOIN queen.partition p USING (pid)
+                               WHERE p.partition_id = m.partition_id AND s.base = m."offset" AND s.open_from <= wanted) END
+                     FROM (SELECT partition, partition_id, "offset", transaction_id,
+                                  lag("offset", 1, -1) OVER (PARTITION BY partition ORDER BY "offset") + 1 AS wanted
+                             FROM queen.messages({}, max_rows => 1000000)) m
+                    ORDER BY partition, "offset""#,
                 quote(queue)
             ))
             .await;
         let mut stored: HashMap<String, Vec<String>> = HashMap::new();
         for row in rows {
-            let [Some(partition), Some(offset), Some(id)] = row.as_slice() else { panic!("a column is NULL: {row:?}") };
-            let partition_ids = stored.entry(partition.clone()).or_default();
-            assert_eq!(*offset, partition_ids.len().to_string(), "partition {partition} lacks an offset");
-            partition_ids.push(id.clone());
+            let [Some(partition), Some(id), Some(is_next)] = row.as_slice() else {
+                panic!("a column is NULL: {row:?}")
+            };
+            assert_eq!(is_next, "t", "partition {partition} lacks an offset before {id}");
+            stored.entry(partition.clone()).or_default().push(id.clone());
         }
         stored
     }
