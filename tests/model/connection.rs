@@ -21,6 +21,10 @@ impl Connection {
         connection
     }
 
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
     pub fn pid(&self) -> i32 {
         self.session.pid
     }

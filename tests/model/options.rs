@@ -33,6 +33,7 @@ pub const OPTIONS: &[Values] = &[
     ("completedRetentionSeconds", &["0", "1"]),
     ("maxWaitTimeSeconds", &["0", "1", "3600"]),
     ("parallel", &[r#""default""#, r#""none""#, r#""all""#]),
+    ("overlappingPushes", &[r#""parallel""#, r#""all""#, r#""none""#]),
     ("concurrency", &["0", "1", "3"]),
     ("partitionConcurrency", &["0", "1", "2"]),
     ("rateLimit", &["0", "3", "40"]),

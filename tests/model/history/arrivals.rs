@@ -122,6 +122,7 @@ impl History {
                 let partition = state.queue_mut(queue).partitions.entry(partition).or_insert_with(new);
                 ensure_same!((&id, message.offset), (&partition.id, partition.last_offset() + 1), "a new offset");
                 partition.messages.push(message.clone());
+                partition.end += 1;
             });
         }
         for (arrival, stored) in arrivals.iter().zip(&stored) {

@@ -170,11 +170,12 @@ impl History {
         let first = position.unsettled(partition)[0].offset;
         if conflates {
             let delay = state.options(place.queue).duration("delayedProcessing").unwrap_or(0);
-            let newer = partition.messages.get(offsets[offsets.len() - 1] as usize + 1);
+            let newer = partition.since(offsets[offsets.len() - 1] + 1).first();
             let is_newest = newer.is_none_or(|newer| newer.stored_at + delay >= self.now.earliest);
             ensure!(is_newest && taken.values().flatten().count() <= 1, "{offsets:?} is not the newest of {place}");
         } else {
-            ensure_same!(offsets, Vec::from_iter(first..first + offsets.len() as i64), "order: the offsets of {place}");
+            let next = partition.since(first).iter().take(offsets.len()).map(|message| message.offset);
+            ensure_same!(offsets, Vec::from_iter(next), "order: the offsets of {place}");
         }
         position.end_ordered_lease();
         position.settle_up_to(first - 1);

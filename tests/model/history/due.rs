@@ -48,7 +48,11 @@ impl History {
         };
         let unsettled = position.unsettled(state.partition(place));
         let messages = unsettled.iter().take_while(|message| is_parallel || is_due(message));
-        messages.filter(|message| is_due(message)).map(|message| message.offset).collect()
+        let due: Vec<i64> = messages.filter(|message| is_due(message)).map(|message| message.offset).collect();
+        // A batch ends before a hole.
+        let stored = due.first().map_or(&[][..], |&first| state.partition(place).since(first));
+        let hole = stored.windows(2).find(|pair| pair[0].offset + 1 < pair[1].offset).map(|pair| pair[1].offset);
+        due.into_iter().filter(|&offset| hole.is_none_or(|hole| offset < hole)).collect()
     }
 
     fn may_be_at_limit(&self, state: &State, place: &Place, now: Moment) -> bool {

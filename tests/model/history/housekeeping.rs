@@ -45,7 +45,7 @@ impl History {
             let row = partitions.iter().find(|row| row["partition_id"] == *partition.id);
             ensure!(row.is_some() || may_remove_partitions, "lost: the partition {queue}/{name} is removed");
             let start = row.map_or(partition.last_offset() + 1, |row| row["log_start"].number());
-            for offset in partition.start..start {
+            for offset in partition.stored().iter().map(|message| message.offset).take_while(|&offset| offset < start) {
                 // Retention may have run before or after an idle group was dropped.
                 let is_expired = |state| self.is_expired(state, queue, name, partition.message(offset)).is_possible();
                 ensure!(

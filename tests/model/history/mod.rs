@@ -11,6 +11,7 @@ mod housekeeping;
 mod job_state;
 mod leases;
 mod outages;
+mod overlap;
 mod pops;
 mod pushes;
 mod queues;

@@ -68,9 +68,18 @@ impl History {
 
     /// A dump has only what is committed.
     fn restore(&mut self, cluster: &Cluster) {
-        self.pop_behind_open_pop();
+        // The dump may have a message, but not its predecessor.
+        self.current = 0;
+        let overlap = self.seed.is_multiple_of(2).then(|| self.begin_overlap()).flatten();
+        if overlap.is_none() {
+            self.pop_behind_open_pop();
+        }
         self.log("-- dump and restore");
         let dump = cluster.pg_dump(&self.database, &[]);
+        if let Some(overlap) = overlap {
+            self.end_overlap(overlap, false);
+            self.autocommit();
+        }
         self.database = cluster.empty_database();
         cluster.pg_restore(&dump, &self.database, &[]);
         self.sessions.iter_mut().for_each(|session| session.forget_transaction());

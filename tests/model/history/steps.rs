@@ -35,6 +35,7 @@ const STEPS: &[Step] = &[
     ("push_many", 20, AnyMode, History::push_many),
     ("push_items", 15, AnyMode, History::push_items),
     ("push_batch", 25, FreshSnapshots, History::push_batch),
+    ("overlap", 12, Autocommit, History::overlap),
     ("flush", 6, FreshSnapshots, History::flush),
     ("schedule", 10, FreshSnapshots, History::schedule),
     ("cancel_timer", 3, FreshSnapshots, History::cancel_timer),

@@ -45,12 +45,15 @@ struct Lag {
     unsettled: i64,
     surely_leased: i64,
     possibly_leased: i64,
+    /// The counts may include these offsets without a message.
+    holes: i64,
 }
 
 impl Lag {
     fn agrees_with(&self, row: &Value) -> bool {
         let (pending, processing) = (row["pending"].as_i64().unwrap_or(0), row["processing"].as_i64().unwrap_or(0));
-        pending + processing == self.unsettled && (self.surely_leased..=self.possibly_leased).contains(&processing)
+        (self.unsettled..=self.unsettled + self.holes).contains(&(pending + processing))
+            && (self.surely_leased..=self.possibly_leased + self.holes).contains(&processing)
     }
 }
 
@@ -159,12 +162,15 @@ impl History {
             let lag = self.lag(&place);
             ensure!(lag.agrees_with(row), "view: group_partitions has {row} in {place}, but the model has {lag:?}");
             let settled = position.unsettled(partition).first().map_or(partition.last_offset(), |next| next.offset - 1);
-            let offsets = (row["settled"].number(), row["last_offset"].number());
+            // The position may still be before a hole.
+            let next = partition.since(row["settled"].number() + 1).first().filter(|_| lag.holes > 0);
+            let offsets = (next.map_or(row["settled"].number(), |next| next.offset - 1), row["last_offset"].number());
             ensure_same!(offsets, (settled, partition.last_offset()), "view: settled and last_offset of {place}");
             if !state.is_parallel(&place) {
                 ensure_same!(row["retries"].number(), position.failures.count, "view: retries of {place}");
             }
             total.unsettled += lag.unsettled;
+            total.holes += lag.holes;
             total.surely_leased += lag.surely_leased;
             total.possibly_leased += lag.possibly_leased;
         }
@@ -182,6 +188,7 @@ impl History {
 
     fn lag(&self, place: &Place) -> Lag {
         let (position, mut lag) = (self.committed.position(place), Lag::default());
+        lag.holes = self.committed.partition(place).holes();
         for message in position.unsettled(self.committed.partition(place)) {
             let is_leased =
                 position.progress(message.offset).lease.map_or(Answer::No, |lease| self.now.is_before(lease.end));

@@ -50,9 +50,11 @@ pub struct Queue {
 #[derive(Clone, Default)]
 pub struct Partition {
     pub id: Rc<str>,
-    /// All messages by offset. Retention has removed those before `start`.
+    /// All messages in the order of their offsets, which can have holes. Retention has removed those before `start`.
     pub messages: Vec<Rc<Message>>,
     pub start: i64,
+    /// The offset of the next message.
+    pub end: i64,
 }
 
 #[derive(Debug)]
@@ -136,20 +138,33 @@ impl fmt::Display for Place {
 
 impl Partition {
     pub fn last_offset(&self) -> i64 {
-        self.messages.len() as i64 - 1
+        self.end - 1
     }
 
     pub fn stored(&self) -> &[Rc<Message>] {
-        &self.messages[self.start as usize..]
+        self.since(self.start)
+    }
+
+    /// Returns the messages from this offset on.
+    pub fn since(&self, offset: i64) -> &[Rc<Message>] {
+        &self.messages[self.messages.partition_point(|message| message.offset < offset)..]
+    }
+
+    /// Returns how many offsets from `start` on have no message.
+    pub fn holes(&self) -> i64 {
+        self.end - self.start - self.stored().len() as i64
     }
 
     pub fn message(&self, offset: i64) -> &Rc<Message> {
-        self.messages.get(offset as usize).unwrap_or_else(|| violation!("no committed push has the offset {offset}"))
+        self.since(offset)
+            .first()
+            .filter(|message| message.offset == offset)
+            .unwrap_or_else(|| violation!("no committed push has the offset {offset}"))
     }
 
     /// Returns the offset before the first message that was stored at or after this time.
     pub fn offset_before(&self, time: i64) -> i64 {
-        self.messages.iter().take_while(|message| message.stored_at < time).count() as i64 - 1
+        self.messages.iter().find(|message| message.stored_at >= time).map_or(self.end, |first| first.offset) - 1
     }
 }
 

@@ -47,6 +47,11 @@ impl Options {
             || (self.text("parallel") == "default" && ["Default", URGENT, LOW].contains(&partition))
     }
 
+    pub fn overlaps(&self, partition: &str) -> bool {
+        self.text("overlappingPushes") == "all"
+            || (self.text("overlappingPushes") == "parallel" && self.is_parallel(partition))
+    }
+
     pub fn keeps_dead_letters(&self) -> bool {
         self.is_on("deadLetterQueue") || self.is_on("dlqAfterMaxRetries")
     }
