@@ -8,6 +8,7 @@ mod damaged_pages;
 mod documented_consumers;
 mod dump;
 mod durable_calls;
+mod early_release;
 mod exactly_once;
 mod lifecycle;
 mod other_libraries;

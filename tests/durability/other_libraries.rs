@@ -86,7 +86,7 @@ async fn wait_until_blocked(observer: &Session, pid: i32) {
     observer.wait_for(&format!("SELECT wait_event <> 'ClientRead' FROM pg_stat_activity WHERE pid = {pid}")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn push_is_not_stored_if_another_library_rejects_its_commit() {
     let cluster = start_cluster();
     let db = cluster.fresh_database().await;

@@ -48,14 +48,14 @@ async fn require_standby(cluster: &Cluster, s: &[Session]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn messages_are_not_delivered_before_the_standby_has_them() {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
     require_standby(&cluster, &s).await;
     s[1].run("BEGIN").await;
     s[1].append("q", "Default", &["held"]).await;
-    // This push waits for the lock of the partition. It first waits up to half a second for a shared append.
+    // This push waits for the lock of the partition. In an ordered one, it first offers its message for half a second.
     let (pushed, waits) = s[2].start_and_watch(&s[0], "SELECT queen.push('q', '1')").await;
     assert!(waits);
     s[1].run("ROLLBACK").await;
@@ -66,7 +66,7 @@ async fn messages_are_not_delivered_before_the_standby_has_them() {
 }
 
 /// Sessions read changed settings only between two statements.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn push_waits_for_a_standby_that_was_configured_after_its_begin() {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;
@@ -82,7 +82,7 @@ async fn push_waits_for_a_standby_that_was_configured_after_its_begin() {
 
 /// If two pushes wait for a partition, one session may append both messages. A session whose commit does not wait for
 /// the standby must not append a message of one whose commit does.
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn synchronous_push_is_not_stored_by_an_asynchronous_one() {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
     let s = sessions(&cluster).await;

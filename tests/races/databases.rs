@@ -28,6 +28,7 @@ async fn push_in_both(partitions: [(u32, i64); 2]) {
     for (oid, pid) in partitions {
         let db = create_database(oid, pid);
         let observer = Session::open(cluster, &db).await;
+        observer.run(crate::shared_append::WITHOUT_OVERLAP).await;
         observer.append("q", "Default", &["first"]).await;
         assert_eq!(observer.number("SELECT pid FROM queen.partition").await, pid);
         for n in 0..SESSIONS {

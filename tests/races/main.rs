@@ -28,6 +28,8 @@ mod one_queue;
 mod open_cancel;
 mod open_transactions;
 mod options;
+mod overlap;
+mod overlap_readers;
 mod pairs;
 mod parallel;
 mod pause;

@@ -1,5 +1,6 @@
 //! Small pushes that wait for the same partition are appended together by one of their sessions (shared append). Each
-//! message is still stored if and only if its own transaction commits, and each push can be cancelled.
+//! message is still stored if and only if its own transaction commits, and each push can be cancelled. The disturbed
+//! producers also run where appends overlap instead.
 
 use crate::first_contact::sessions;
 use crate::many_producers::Random;
@@ -9,6 +10,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
+
+pub const WITHOUT_OVERLAP: &str = r#"SELECT queen.configure('q', '{"overlappingPushes": "none"}')"#;
 
 /// The pushes of one session whose result is known.
 #[derive(Default)]
@@ -50,6 +53,8 @@ async fn push_while_disturbed(producers: DisturbedProducers) {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
     let admin = Session::open(cluster, &db).await;
+    // Appends overlap in parallel partitions.
+    let overlaps = queen_tests::by_engine(false, true);
     admin.append("q", "Default", &["first"]).await;
     admin.pop("'q', 'g', auto_ack => true, subscription_mode => 'all'").await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -138,14 +143,23 @@ async fn push_while_disturbed(producers: DisturbedProducers) {
         }
     }
     assert_eq!(admin.rows("SELECT * FROM queen.verify()").await.len(), 0);
-    assert!(admin.number("SELECT max(frames) FROM queen.segment").await > 1, "no two pushes shared an append");
+    let have_met = if overlaps { "open_from IS NOT NULL" } else { "frames > 1" };
+    assert!(
+        admin.number(&format!("SELECT count(*) FROM queen.segment WHERE {have_met}")).await > 0,
+        "no two pushes have met"
+    );
     // The group gets every message.
     let pending = messages.len() as i64 - 1;
-    let got = admin.pop("'q', 'g', 1000000, auto_ack => true").await;
-    assert_eq!(got.iter().filter(|m| m.partition == "Default").count() as i64, pending);
+    let pop = "SELECT count(*) FROM queen.pop('q', 'g', 1000000, 'Default', auto_ack => true)";
+    let mut got = admin.number(pop).await;
+    // A batch ends before a hole.
+    while overlaps && let more @ 1.. = admin.number(pop).await {
+        got += more;
+    }
+    assert_eq!(got, pending);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn successful_pushes_are_stored_and_cancelled_ones_are_not() {
     push_while_disturbed(DisturbedProducers {
         producers: 6,
@@ -156,7 +170,7 @@ async fn successful_pushes_are_stored_and_cancelled_ones_are_not() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn successful_serializable_pushes_are_stored_and_cancelled_ones_are_not() {
     push_while_disturbed(DisturbedProducers {
         producers: 6,
@@ -167,7 +181,7 @@ async fn successful_serializable_pushes_are_stored_and_cancelled_ones_are_not() 
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn burst_of_pushes_to_one_partition_stores_exactly_the_successful_ones() {
     push_while_disturbed(DisturbedProducers {
         producers: 16,
@@ -178,7 +192,7 @@ async fn burst_of_pushes_to_one_partition_stores_exactly_the_successful_ones() {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn terminated_producers_lose_no_pushes_of_others() {
     push_while_disturbed(DisturbedProducers {
         producers: 6,
@@ -256,6 +270,7 @@ async fn push_can_be_cancelled_while_the_appending_session_waits_for_another_par
 async fn push_with_a_pending_notify_is_not_shared() {
     let s = sessions(2).await;
     let [holder, producer] = s.as_slice() else { panic!("two sessions") };
+    producer.run(WITHOUT_OVERLAP).await;
     producer.append("q", "Default", &["first"]).await;
     holder.run(&format!("BEGIN; SELECT queen.push_batch({})", batch("q", "Default", &["held"]))).await;
     producer.run("BEGIN; NOTIFY x; SELECT queen.push('q', '1')").await;
@@ -275,6 +290,7 @@ async fn small_batches_share_a_segment_and_all_batches_stay_in_order() {
     // Repeat, because on a busy machine a session may stop offering its messages before the partition is unlocked.
     for round in 0..20 {
         let queue = format!("q{round}");
+        s[0].run(&WITHOUT_OVERLAP.replace("'q'", &format!("'{queue}'"))).await;
         s[0].append(&queue, "Default", &["first"]).await;
         s[1].run(&format!("BEGIN; SELECT queen.push('{queue}', '0'), queen.flush()")).await;
         let mut pushes = Vec::new();
@@ -308,6 +324,7 @@ async fn small_batches_share_a_segment_and_all_batches_stay_in_order() {
 async fn no_push_is_taken_over_by_a_session_that_then_waits_for_an_index() {
     let s = sessions(5).await;
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all", "retentionSeconds": 3600}')"#).await;
+    s[0].run(WITHOUT_OVERLAP).await;
     s[0].pop("'q'").await;
     s[0].append("q", "Default", &["first"]).await;
     let indexes = "SELECT indexname FROM pg_indexes WHERE schemaname = 'queen' AND tablename <> 'partition'";

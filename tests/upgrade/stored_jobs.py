@@ -3,6 +3,7 @@
 import json
 import time
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
 
 from database import JOBS_TENANT, ONCE, TEST_KEY, Database
 from psycopg.types.json import Jsonb
@@ -24,6 +25,7 @@ OPTIONS = {
     "maxSize": 44,
     "maxWaitTimeSeconds": 2_000_000_000,
     "minPopWaitTime": 45,
+    "overlappingPushes": "none",
     "retentionSinkHold": "archive",
     "retentionSinkHoldMaxSeconds": 4600,
     "retryJitter": 0.25,
@@ -159,6 +161,24 @@ def fill_replays(db, facts):
     db.rows(f"SET queen.encryption_keys = '{TEST_KEY}'")
 
 
+def fill_hole(db):
+    """Lets a push fail after a later one has committed. The commit of the first waits to empty a temporary table."""
+    db.push("jobs.hole", "Default", "before", 1)
+    first, keeper = Database(db.dsn), Database(db.dsn)
+    with first.connection, keeper.connection, ThreadPoolExecutor(1) as thread:
+        first.rows(f"SET queen.tenant = '{JOBS_TENANT}'; CREATE TEMP TABLE gate () ON COMMIT DELETE ROWS")
+        pid, schema = first.one("SELECT pg_backend_pid()"), first.one("SELECT pg_my_temp_schema()::regnamespace")
+        keeper.rows(f"BEGIN; LOCK {schema}.gate IN ACCESS SHARE MODE")
+        failing = thread.submit(first.rows, "SELECT FROM gate; SELECT queen.push('jobs.hole', '2')")
+        while not db.one("SELECT pg_blocking_pids(%s) <> '{}'", pid):
+            time.sleep(0.01)
+        db.rows("SET lock_timeout = '100ms'")
+        db.push("jobs.hole", "Default", "behind", 3)
+        db.rows("RESET lock_timeout")
+        db.rows("SELECT pg_cancel_backend(%s)", pid)
+        assert failing.exception() is not None
+
+
 def fill_jobs(db, facts):
     with db.as_tenant(JOBS_TENANT):
         db.configure("jobs.options", **OPTIONS)
@@ -167,4 +187,5 @@ def fill_jobs(db, facts):
         db.rows("SELECT queen.maintain()")
         fill_replays(db, facts)
         fill_timers(db)
+        fill_hole(db)
         db.rows("SELECT queen.record_counts()")

@@ -1,0 +1,201 @@
+//! What readers make of a committed message behind an open append, and of the hole that the append leaves if it fails.
+
+use crate::overlap::{Scene, push};
+use queen_tests::session::Session;
+use queen_tests::shared_cluster;
+use queen_tests::stopped_commit::commit_behind;
+
+const ALL: &str = "subscription_mode => 'all'";
+
+#[queen_tests::on_both_engines]
+async fn seeks_and_lists_by_time_pass_holes() {
+    let scene = Scene::new().await;
+    for (size, key) in [(40, "a"), (1, "b"), (2000, "c")] {
+        scene.hole_before(size, key).await;
+    }
+    let keys = ["first", "a", "b", "c"];
+    for (n, key) in keys.iter().enumerate() {
+        let time = format!("(SELECT created_at FROM queen.messages('q') WHERE transaction_id = '{key}')");
+        scene.observer.run(&format!("SELECT queen.seek('q', 'g', to_timestamp => {time})")).await;
+        scene.observer.run("BEGIN; SELECT queen.pop('q', 'g', 10), queen.pop('q', 'g', 10); ROLLBACK").await;
+        assert_eq!(scene.drain("g").await, keys[n..]);
+        let group = format!("since {key}");
+        let pop = format!(
+            "SELECT transaction_id FROM queen.pop('q', '{group}', subscription_from => {time}::text, auto_ack => true)"
+        );
+        assert_eq!(scene.observer.one(&pop).await, *key);
+        let before = format!(
+            "SELECT queen.offset_before(pid, -1, 2044, {time}) < queen.offset_before(pid, -1, 2045, {time} + '1 us')"
+        );
+        assert_eq!(scene.observer.one(&format!("{before} FROM queen.partition")).await, "t");
+    }
+    let read = "SELECT string_agg(r.transaction_id, ' ') FROM queen.partition p, queen.read(p.partition_id, 1, 2) r";
+    assert_eq!(scene.observer.one(read).await, "a b");
+}
+
+#[queen_tests::on_both_engines]
+async fn no_position_moves_past_an_open_append() {
+    for commits in [true, false] {
+        let scene = Scene::new().await;
+        scene.observer.pop(&format!("'q', 'newest', conflation => true, {ALL}")).await;
+        scene.observer.run("SELECT queen.ack_lease(lease_id) FROM queen.cursor WHERE lease_id IS NOT NULL").await;
+        let predecessor = scene.stop(&push("p")).await;
+        commit_behind(&scene.successor, &push("s")).await;
+        scene
+            .observer
+            .run("SELECT queen.seek('q', 'g', to_end => true), queen.seek('q', 'moved', to_timestamp => now())")
+            .await;
+        for group in ["g", "moved", "newest"] {
+            assert_eq!(scene.observer.pop(&format!("'q', '{group}'")).await, [], "{group}");
+        }
+        if commits {
+            predecessor.succeed().await
+        } else {
+            predecessor.fail().await
+        }
+        for group in ["g", "moved"] {
+            assert_eq!(scene.drain(group).await, ["p", "s"][usize::from(!commits)..], "{group}");
+        }
+        let newest = &scene.observer.pop("'q', 'newest', 10").await[0];
+        let ack = format!("SELECT success FROM queen.ack('{}', 's', consumer_group => 'newest')", newest.partition_id);
+        assert_eq!((newest.offset, scene.observer.one(&ack).await.as_str()), (2, "t"));
+    }
+}
+
+#[queen_tests::on_ordered_engine]
+async fn a_conflating_lease_covers_a_hole() {
+    let scene = Scene::new().await;
+    scene.hole_before(3, "s").await;
+    let newest = &scene.observer.pop(&format!("'q', 'newest', conflation => true, {ALL}")).await[0];
+    let nack = format!("SELECT success FROM queen.nack('{}', 's', 'no')", newest.lease.as_deref().unwrap());
+    assert_eq!(scene.observer.one(&nack).await, "t");
+}
+
+#[queen_tests::on_parallel_engine]
+async fn a_message_behind_an_open_append_can_be_found_and_cancelled() {
+    for commits in [true, false] {
+        let scene = Scene::new().await;
+        let predecessor =
+            scene.stop("SELECT queen.push('q', '0', transaction_id => 'p' || n) FROM generate_series(1, 2) n").await;
+        let id = commit_behind(&scene.successor, "SELECT message_id FROM queen.push('q', '1')")
+            .await
+            .remove(0)
+            .remove(0)
+            .unwrap();
+        commit_behind(&scene.successor, &push("t")).await;
+        let call =
+            async |function: &str| scene.observer.one(&format!("SELECT queen.{function}('q', '{id}', 'g')")).await;
+        assert_eq!([call("job_state").await, call("cancel").await], ["waiting", "cancelled"]);
+        scene.observer.run("BEGIN; SELECT queen.pop('q', 'g', 10); ROLLBACK").await;
+        assert_eq!(scene.drain("g").await, ["t"]);
+        if commits {
+            predecessor.succeed().await
+        } else {
+            predecessor.fail().await
+        }
+        let mut got = Vec::new();
+        while scene.observer.number("SELECT count(*) FROM queen.delivery").await > 0 {
+            got.extend(scene.drain("g").await);
+        }
+        got.sort();
+        assert_eq!(got, ["p1", "p2"][..if commits { 2 } else { 0 }]);
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn retention_stops_before_an_open_append() {
+    let scene = Scene::new().await;
+    let expire = "UPDATE queen.segment SET created_at = created_at - interval '2 hours'";
+    let maintain = format!("{expire}; SELECT queen.maintain(); COMMIT; CALL queen.run_maintenance()");
+    scene.observer.run(r#"SELECT queen.configure('q', '{"retentionSeconds": 3600}')"#).await;
+    let predecessor = scene.stop(&push("p")).await;
+    for statement in maintain.split("; ").chain(maintain.split("; ")) {
+        scene.observer.run(statement).await;
+    }
+    assert_eq!(scene.stored().await, "");
+    commit_behind(&scene.successor, &push("s")).await;
+    scene.observer.run(&format!("{expire}; SELECT queen.maintain()")).await;
+    predecessor.succeed().await;
+    assert_eq!(scene.stored().await, "1 p, 2 s");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_dump_with_a_hole_is_whole() {
+    let (scene, cluster) = (Scene::new().await, shared_cluster());
+    let predecessor = scene.stop(&push("p")).await;
+    commit_behind(&scene.successor, &push("s")).await;
+    let dump = cluster.pg_dump(&scene.observer.one("SELECT current_database()").await, &[]);
+    predecessor.succeed().await;
+    let database = cluster.empty_database();
+    cluster.pg_restore(&dump, &database, &[]);
+    let restored = Scene { observer: Session::open(cluster, &database).await, ..scene };
+    assert_eq!(restored.drain("g").await, ["s"]);
+}
+
+#[queen_tests::on_both_engines]
+async fn verify_excuses_only_the_offsets_that_were_open() {
+    let scene = Scene::new().await;
+    for key in ["a", "b", "c"] {
+        scene.observer.run(&push(key)).await;
+    }
+    scene.hole_before(2, "s").await;
+    scene.observer.run("DELETE FROM queen.segment WHERE base = 2").await;
+    assert_eq!(
+        scene.observer.one("SELECT string_agg(problem, '; ') FROM queen.verify()").await,
+        "offsets 2 to 2 are missing"
+    );
+}
+
+#[queen_tests::on_both_engines]
+async fn following_a_queue_shows_a_message_that_commits_after_a_later_one() {
+    let scene = Scene::new().await;
+    let follow = async |after: &str| {
+        let sql = format!("SELECT to_json(queen.tail_messages('q', after => nullif('{after}', '')))");
+        let answer: serde_json::Value = serde_json::from_str(&scene.observer.one(&sql).await).unwrap();
+        (answer["offsets"].to_string(), answer["next"].as_str().unwrap().to_owned())
+    };
+    let (_, next) = follow("").await;
+    let predecessor = scene.stop(&push("p")).await;
+    commit_behind(&scene.successor, &push("s")).await;
+    let (offsets, next) = follow(&next).await;
+    assert_eq!(offsets, "[2]");
+    predecessor.succeed().await;
+    assert_eq!(follow(&next).await.0, "[1]");
+}
+
+#[queen_tests::on_both_engines]
+async fn hints_do_not_pile_up_while_an_append_is_always_open() {
+    for auto_ack in [true, false] {
+        let scene = Scene::new().await;
+        let stop = async |n: usize| {
+            let (session, keeper) = (&scene.others[n % 2 * 2], &scene.others[n % 2 * 2 + 1]);
+            queen_tests::stopped_commit::StoppedCommit::of(
+                session,
+                keeper,
+                "SET LOCAL lock_timeout = 0; SELECT queen.push('q', '1')",
+            )
+            .await
+        };
+        let mut open = stop(0).await;
+        for n in 1..12 {
+            for m in 0..3 {
+                commit_behind(&scene.successor, &push(&format!("{n} {m}"))).await;
+            }
+            std::mem::replace(&mut open, stop(n).await).succeed().await;
+            let pop = format!(
+                "SELECT count(*), queen.ack_lease(lease_id) FROM queen.pop('q', 'g', 4, auto_ack => {auto_ack}) GROUP BY lease_id"
+            );
+            assert_eq!(
+                scene
+                    .observer
+                    .number(&pop.replace("ack_lease(lease_id)", "ack_lease(coalesce(lease_id, gen_random_uuid()))"))
+                    .await,
+                4
+            );
+        }
+        let due = scene.observer.number("SELECT count(*) FROM queen.ready WHERE due_at <= now()").await;
+        assert!(due <= 3, "{due} hints");
+        open.succeed().await;
+        assert_eq!(scene.drain("g").await.len(), 1);
+    }
+}

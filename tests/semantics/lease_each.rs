@@ -1,0 +1,28 @@
+//! A pop that gives each message a lease of its own.
+
+use crate::support::Db;
+use queen_tests::by_engine;
+
+#[queen_tests::on_both_engines]
+async fn each_message_has_its_own_lease_and_an_ordered_partition_gives_one() {
+    let db = Db::new().await;
+    db.push_to("q", "one", "a b c").await;
+    db.push_to("q", "two", "d").await;
+    let pop = "SELECT count(*), count(DISTINCT lease_id) FROM queen.pop('q', batch => 3, lease_each => true)";
+    assert_eq!(db.rows(pop).await, by_engine("2|2", "3|3"));
+    assert_eq!(db.rows(pop).await, by_engine("0|0", "1|1"));
+    assert_eq!(db.sqlstate("SELECT queen.pop('q', batch => 0, lease_each => true)").await, "22023");
+}
+
+#[queen_tests::on_parallel_engine]
+async fn an_open_acknowledgment_does_not_hold_up_that_of_the_next_message() {
+    let db = Db::new().await;
+    db.push("q", "a b").await;
+    let acks = "SELECT format('SELECT success FROM queen.ack(%L, %L, lease_id => %L)', partition_id, transaction_id, lease_id)";
+    let acks = db.rows(&format!("{acks} FROM queen.pop('q', batch => 2, lease_each => true)")).await;
+    let (first, second) = acks.split_once('\n').expect("two messages");
+    let other = db.session().await;
+    other.run(&format!("BEGIN; {first}")).await;
+    db.run("SET lock_timeout = '5s'").await;
+    assert_eq!(db.rows(second).await, "t");
+}
