@@ -278,8 +278,11 @@ SELECT q.name         AS queue,
        w.lease_expires_at,
        w.retries,
        CASE WHEN w.pending > 0 THEN
-           (SELECT s.created_at FROM queen.segment s
-             WHERE s.pid = w.pid AND s.base <= w.held + 1 ORDER BY s.base DESC LIMIT 1) END AS oldest_pending_at,
+           -- If the offset lies in a hole, the next message counts.
+           coalesce((SELECT CASE WHEN s.base + s.frames > w.held + 1 THEN s.created_at END FROM queen.segment s
+                      WHERE s.pid = w.pid AND s.base <= w.held + 1 ORDER BY s.base DESC LIMIT 1),
+                    (SELECT s.created_at FROM queen.segment s
+                      WHERE s.pid = w.pid AND s.base > w.held + 1 ORDER BY s.base LIMIT 1)) END AS oldest_pending_at,
        o.created_at AS oldest_unsettled_at,
        coalesce(extract(epoch FROM w.now - o.created_at), 0)::double precision AS lag_seconds
   FROM queen.queue q
@@ -290,9 +293,12 @@ SELECT q.name         AS queue,
   -- selected.
   LEFT JOIN LATERAL (
        SELECT max(f.created_at) AS created_at
-         FROM (SELECT s.created_at FROM queen.segment s
-                WHERE s.pid = w.pid AND s.base <= w.settled + 1 AND w.settled < w.last_offset
-                ORDER BY s.base DESC LIMIT 1) f) o ON true
+         FROM (SELECT coalesce(
+                   (SELECT CASE WHEN s.base + s.frames > w.settled + 1 THEN s.created_at END FROM queen.segment s
+                     WHERE s.pid = w.pid AND s.base <= w.settled + 1 ORDER BY s.base DESC LIMIT 1),
+                   (SELECT s.created_at FROM queen.segment s
+                     WHERE s.pid = w.pid AND s.base > w.settled + 1 ORDER BY s.base LIMIT 1)) AS created_at
+                WHERE w.settled < w.last_offset) f) o ON true
  WHERE q.tenant = (SELECT queen.current_tenant());
 COMMENT ON VIEW queen.group_partitions IS 'Position of each consumer group of the current tenant in each partition that it reads.';
 COMMENT ON COLUMN queen.group_partitions.queue IS 'Queue name.';

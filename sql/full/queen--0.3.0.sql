@@ -195,7 +195,7 @@ COMMENT ON COLUMN queen.message.headers IS 'The headers from the producer, or NU
 COMMENT ON COLUMN queen.message.trace_id IS 'The trace id from the producer, or NULL.';
 COMMENT ON COLUMN queen.message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
-COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop. NULL with auto_ack.';
+COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop without lease_each. NULL with auto_ack.';
 COMMENT ON COLUMN queen.message.consumer_group IS 'The consumer group that received the message. __QUEUE_MODE__ is the group of consumers that name none.';
 COMMENT ON COLUMN queen.message.delivery_attempt IS 'How often the first message of the batch has been delivered to the group, including this time.';
 COMMENT ON COLUMN queen.message.failures IS 'How often consumers of the group have reported that the message failed.';
@@ -1403,7 +1403,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
 -- Needs no setup: the first push creates the queue and the partition.
 --
--- The session keeps its pushes in memory until the commit, so other sessions do not wait for it. All pushes of a
+-- The session keeps its pushes until the commit, so other sessions do not wait for it. All pushes of a
 -- transaction to one partition are stored together and in order. To read the result, write
 -- `SELECT … FROM queen.push(…)`: with `SELECT (queen.push(…)).*`, PostgreSQL pushes once for each of the seven columns.
 --
@@ -1458,7 +1458,8 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 -- Example: SELECT * FROM queen.push('reminders', '{"invoice": 7}', delay => '14 days', timer_key => 'invoice-7');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
--- Locks: None before the commit. During the commit, the partitions, in ascending order. With timer_key, the
+-- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
+--        says whether the next push waits for the whole commit. With timer_key, the
 --        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
 --        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.
@@ -1792,7 +1793,8 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 --                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
--- Result: One row. Completing a settled message returns success and noop. A refusal raises no SQL error, but returns
+-- Result: One row. Completing a settled message returns success and noop, unless lease_id names a lease that has ended,
+--         perhaps by the first acknowledgment: so repeat one without lease_id. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
 --         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
 --           leased message came without the lease id.
@@ -2002,12 +2004,14 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
 -- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
--- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
+-- All messages of a call share one lease, unless lease_each is set. Those that are not acknowledged when it expires are delivered again, with a
 -- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
 -- ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
--- that was committed with it. A REPEATABLE READ or SERIALIZABLE transaction gets newer messages after its first statement.
+-- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
+-- query, also counting those inside functions. Later pops get newer messages, whose data they cannot see. A message that
+-- a join drops is popped all the same.
 --
 -- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
@@ -2047,8 +2051,8 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
 --   lease_each         If true, each message gets a lease of its own, as from single pops. Then several connections can
---                      acknowledge the messages at the same time. An ordered partition gives one message, and
---                      max_partitions does not apply.
+--                      acknowledge the messages at the same time. Commit the pop before they do. An ordered partition gives
+--                      one message unless auto_ack is set, and max_partitions does not apply.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
@@ -8315,8 +8319,11 @@ SELECT q.name         AS queue,
        w.lease_expires_at,
        w.retries,
        CASE WHEN w.pending > 0 THEN
-           (SELECT s.created_at FROM queen.segment s
-             WHERE s.pid = w.pid AND s.base <= w.held + 1 ORDER BY s.base DESC LIMIT 1) END AS oldest_pending_at,
+           -- If the offset lies in a hole, the next message counts.
+           coalesce((SELECT CASE WHEN s.base + s.frames > w.held + 1 THEN s.created_at END FROM queen.segment s
+                      WHERE s.pid = w.pid AND s.base <= w.held + 1 ORDER BY s.base DESC LIMIT 1),
+                    (SELECT s.created_at FROM queen.segment s
+                      WHERE s.pid = w.pid AND s.base > w.held + 1 ORDER BY s.base LIMIT 1)) END AS oldest_pending_at,
        o.created_at AS oldest_unsettled_at,
        coalesce(extract(epoch FROM w.now - o.created_at), 0)::double precision AS lag_seconds
   FROM queen.queue q
@@ -8327,9 +8334,12 @@ SELECT q.name         AS queue,
   -- selected.
   LEFT JOIN LATERAL (
        SELECT max(f.created_at) AS created_at
-         FROM (SELECT s.created_at FROM queen.segment s
-                WHERE s.pid = w.pid AND s.base <= w.settled + 1 AND w.settled < w.last_offset
-                ORDER BY s.base DESC LIMIT 1) f) o ON true
+         FROM (SELECT coalesce(
+                   (SELECT CASE WHEN s.base + s.frames > w.settled + 1 THEN s.created_at END FROM queen.segment s
+                     WHERE s.pid = w.pid AND s.base <= w.settled + 1 ORDER BY s.base DESC LIMIT 1),
+                   (SELECT s.created_at FROM queen.segment s
+                     WHERE s.pid = w.pid AND s.base > w.settled + 1 ORDER BY s.base LIMIT 1)) AS created_at
+                WHERE w.settled < w.last_offset) f) o ON true
  WHERE q.tenant = (SELECT queen.current_tenant());
 COMMENT ON VIEW queen.group_partitions IS 'Position of each consumer group of the current tenant in each partition that it reads.';
 COMMENT ON COLUMN queen.group_partitions.queue IS 'Queue name.';

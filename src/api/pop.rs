@@ -4,6 +4,7 @@ use crate::api::arguments;
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::{Batch, ClaimRequest};
 use crate::broker::consume::pop_notices;
+use crate::broker::consume::read::POP_BYTES;
 use crate::broker::consume::segment_cache;
 use crate::broker::produce::encryption::Opener;
 use crate::error::{ErrorKind, Result, error};
@@ -79,6 +80,7 @@ pub fn pop(
         Some(true) => arguments::at_least_one(target.batch.replace(1), "batch", 1)?,
         _ => 1,
     };
+    let mut bytes = 0;
     for n in 0..pops {
         let request = request(target.batch, &options, None, caller)?;
         let search = pop_queue(&tables, &target, &options, output.conflation, request, Interface::Sql)?;
@@ -88,7 +90,10 @@ pub fn pop(
             }
             break;
         }
-        put_rows(&mut rows, &search.found, &output)?;
+        bytes += put_rows(&mut rows, &search.found, &output)?;
+        if bytes >= POP_BYTES {
+            break;
+        }
     }
     rows.done()
 }
@@ -248,11 +253,14 @@ fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Fram
     Ok(())
 }
 
-fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<()> {
+/// Returns the size of the payloads.
+fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<usize> {
+    let mut bytes = 0;
     let with_jsonb = options.jsonb_payload.unwrap_or(true);
     let opener = Opener::new();
     each_message(batches, |batch, offset, created_at, frame| {
         let (text, _) = opener.open(frame.payload, frame.encrypted)?;
+        bytes += text.len();
         let mut buffer = [0; 36];
         rows.put(&[
             Value::Text(&batch.queue),
@@ -274,7 +282,8 @@ fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<
             Value::Int4(if offset == batch.first { batch.deferrals } else { 0 }),
         ]);
         Ok(())
-    })
+    })?;
+    Ok(bytes)
 }
 
 /// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.

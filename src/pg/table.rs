@@ -286,11 +286,9 @@ impl Table {
     pub fn position_of(&self, name: &std::ffi::CStr, type_oid: pg_sys::Oid) -> Option<usize> {
         // SAFETY: the table is open, so its tuple descriptor lives, and the name of a column ends with NUL.
         unsafe {
-            let descriptor = pgrx::PgTupleDesc::from_pg_unchecked((*self.rel).rd_att);
-            (self.layout.types.len()..self.columns).find(|&n| {
-                descriptor.get(n).is_some_and(|column| {
-                    column.atttypid == type_oid && std::ffi::CStr::from_ptr(column.attname.data.as_ptr()) == name
-                })
+            let columns = table_shape::columns_of(self.rel);
+            (self.layout.types.len()..columns.len()).find(|&n| {
+                columns[n].atttypid == type_oid && std::ffi::CStr::from_ptr(columns[n].attname.data.as_ptr()) == name
             })
         }
     }

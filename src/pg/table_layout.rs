@@ -7,6 +7,8 @@ use pgrx::pg_sys::{TEXTOID as TEXT, TIMESTAMPTZOID as TIME, UUIDOID as UUID};
 use std::ffi::CStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+pub const TABLE_DEFINITIONS: &str = include_str!("../../sql/20-tables.sql");
+
 /// The names of a table in `sql/20-tables.sql` and of its indexes, in the order in which index scans number them.
 pub struct Layout {
     pub name: &'static CStr,
@@ -142,7 +144,7 @@ fn schema() -> Oid {
     oid
 }
 
-fn find_oid(name: &CStr) -> Oid {
+pub(super) fn find_oid(name: &CStr) -> Oid {
     // SAFETY: `get_relname_relid` only searches the catalog.
     unsafe { pg_sys::get_relname_relid(name.as_ptr(), schema()) }
 }

@@ -1,10 +1,10 @@
 //! Checks that a table and its indexes have the shape in which the library reads them. Anything else could crash it.
 #![allow(unsafe_code)]
 
-use crate::pg::table_layout::{LAYOUTS, Layout};
+use crate::pg::table_layout::{self, LAYOUTS, Layout, TABLE_DEFINITIONS};
 use pgrx::pg_sys::panic::ErrorReport;
-use pgrx::{PgLogLevel, PgSqlErrorCode, PgTupleDesc, pg_sys};
-use std::ffi::CStr;
+use pgrx::{PgLogLevel, PgSqlErrorCode, pg_sys};
+use std::ffi::{CStr, CString};
 
 /// What is wrong, and what to do about it.
 pub struct Problem {
@@ -22,6 +22,22 @@ impl Problem {
     }
 }
 
+/// Returns the columns of a table. Each call of queen checks them, and pgrx's iterator is slow.
+///
+/// # Safety
+/// The table must stay open as long as the result lives.
+pub(super) unsafe fn columns_of<'a>(table: pg_sys::Relation) -> &'a [pg_sys::FormData_pg_attribute] {
+    // SAFETY: a tuple descriptor has `natts` columns. Since PostgreSQL 18, they follow as many compact ones.
+    unsafe {
+        let (descriptor, count) = ((*table).rd_att, (*(*table).rd_att).natts as usize);
+        #[cfg(any(feature = "pg15", feature = "pg16", feature = "pg17"))]
+        let first = (*descriptor).attrs.as_ptr();
+        #[cfg(not(any(feature = "pg15", feature = "pg16", feature = "pg17")))]
+        let first = (*descriptor).compact_attrs.as_ptr().add(count).cast();
+        std::slice::from_raw_parts(first, count)
+    }
+}
+
 /// # Safety
 /// The table must be open.
 pub(super) unsafe fn of_table(table: pg_sys::Relation, layout: &Layout) -> Option<Problem> {
@@ -36,11 +52,10 @@ pub(super) unsafe fn of_table(table: pg_sys::Relation, layout: &Layout) -> Optio
                 remedy: format!("Change it back: ALTER TABLE queen.{} SET ACCESS METHOD heap;", name()),
             });
         }
-        let descriptor = PgTupleDesc::from_pg_unchecked((*table).rd_att);
         let is_other = |&(column, &wanted): &(&pg_sys::FormData_pg_attribute, &pg_sys::Oid)| {
             column.atttypid != wanted && (column.attisdropped || !pg_sys::IsBinaryCoercible(column.atttypid, wanted))
         };
-        let (column, &wanted) = descriptor.iter().zip(layout.types).find(is_other)?;
+        let (column, &wanted) = columns_of(table).iter().zip(layout.types).find(is_other)?;
         let (table, wanted) = (name(), CStr::from_ptr(pg_sys::format_type_be(wanted)).to_string_lossy());
         Some(match column.name() {
             _ if column.attisdropped => Problem {
@@ -55,12 +70,31 @@ pub(super) unsafe fn of_table(table: pg_sys::Relation, layout: &Layout) -> Optio
     }
 }
 
-pub(super) fn missing_index(name: &CStr) -> Problem {
+/// Returns the name and the statement of each index that is no constraint.
+fn index_definitions() -> impl Iterator<Item = (&'static str, String)> {
+    TABLE_DEFINITIONS.split("\nCREATE ").filter_map(|rest| {
+        let (statement, _) = rest.split_once(';')?;
+        let name = statement.trim_start_matches("UNIQUE ").strip_prefix("INDEX ")?.split_whitespace().next()?;
+        Some((name, format!("CREATE {};", statement.split_whitespace().collect::<Vec<_>>().join(" "))))
+    })
+}
+
+fn missing_index(name: &CStr) -> Problem {
     let name = name.to_string_lossy();
+    let definition = index_definitions().find(|(known, _)| *known == name).map(|(_, statement)| statement);
     Problem {
         text: format!("index queen.{name} is missing, but queen reads it, even if the statistics show no scans"),
-        remedy: "Create it again, as the extension's install script does.".to_owned(),
+        remedy: definition.map_or_else(
+            || "Add its constraint again, as in the file sql/20-tables.sql of queen's source.".to_owned(),
+            |statement| format!("Create it again: {statement}"),
+        ),
     }
+}
+
+/// Returns the missing indexes. Without one that [`problems`] does not name, calls only get slow.
+pub fn missing_indexes() -> Vec<Problem> {
+    let names = index_definitions().filter_map(|(name, _)| CString::new(name).ok());
+    names.filter(|name| table_layout::find_oid(name) == pg_sys::Oid::INVALID).map(|name| missing_index(&name)).collect()
 }
 
 /// # Safety

@@ -3,10 +3,10 @@
 #![allow(unsafe_code)]
 
 use crate::pg::row::Tid;
-use crate::pg::table_shape::Problem;
+use crate::pg::table_shape::{self, Problem};
 use crate::pg::transaction;
+use pgrx::PgList;
 use pgrx::pg_sys::{self, Datum};
-use pgrx::{PgList, PgTupleDesc};
 use std::ffi::{CStr, c_char};
 
 /// How an insert treats an existing row with the same key.
@@ -258,7 +258,7 @@ pub(super) unsafe fn has_row_triggers(table: pg_sys::Relation) -> bool {
 pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize) {
     // SAFETY: the caller guarantees an open table, and its tuple descriptor lives as long as the table is open.
     unsafe {
-        let name = CStr::from_ptr((*(*table).rd_rel).relname.data.as_ptr()).to_string_lossy();
+        let name = || name_of((*(*table).rd_rel).relname.data.as_ptr());
         let triggers = (*table).trigdesc;
         if !triggers.is_null() && ((*triggers).trig_insert_before_row || (*triggers).trig_delete_before_row) {
             const BEFORE_ROW: u32 = pg_sys::TRIGGER_TYPE_ROW | pg_sys::TRIGGER_TYPE_BEFORE;
@@ -270,7 +270,7 @@ pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize)
                         && t.tgenabled != b'D' as c_char
                 });
             if let Some(trigger) = before {
-                let trigger = name_of(trigger.tgname);
+                let (name, trigger) = (name(), name_of(trigger.tgname));
                 refuse(
                     format!("table queen.{name} has the trigger \"{trigger}\", which could change or drop messages"),
                     format!("Make it an AFTER trigger, or remove it: DROP TRIGGER \"{trigger}\" ON queen.{name};"),
@@ -280,7 +280,7 @@ pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize)
         let descriptor = (*table).rd_att;
         let constraints = (*descriptor).constr;
         if !constraints.is_null() && (*constraints).num_check > 0 {
-            let constraint = name_of((*(*constraints).check).ccname);
+            let (name, constraint) = (name(), name_of((*(*constraints).check).ccname));
             refuse(
                 format!("table queen.{name} has the constraint \"{constraint}\", which could refuse messages"),
                 format!("Remove it: ALTER TABLE queen.{name} DROP CONSTRAINT \"{constraint}\";"),
@@ -291,14 +291,15 @@ pub(super) unsafe fn refuse_unsupported(table: pg_sys::Relation, columns: usize)
             return;
         }
         if stored < columns {
+            let name = name();
             refuse(
                 format!("table queen.{name} has {stored} columns, but the extension's library writes {columns}"),
                 "The library is newer than the tables: run ALTER EXTENSION queen UPDATE.".to_owned(),
             );
         }
-        let added = PgTupleDesc::from_pg_unchecked(descriptor);
+        let added = table_shape::columns_of(table);
         if let Some(column) = added.iter().skip(columns).find(|column| column.attnotnull && !column.attisdropped) {
-            let column = column.name();
+            let (name, column) = (name(), column.name());
             refuse(
                 format!(
                     "table queen.{name} has the column \"{column}\", which is NOT NULL, but queen writes NULL to it"

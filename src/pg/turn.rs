@@ -168,7 +168,8 @@ impl Pauses {
         // SAFETY: these variables belong to this process. A signal handler may set the two flags at any time.
         unsafe {
             let is_cancelled = (&raw const pg_sys::QueryCancelPending).read_volatile() != 0;
-            if is_cancelled {
+            // After the client's own commit, an error would say that it has failed. A procedure has more to cancel.
+            if is_cancelled && pg_sys::ActivePortal.is_null() {
                 pg_sys::QueryCancelPending = 0;
             }
             let timeout = i64::from(pg_sys::LockTimeout) * 1000;

@@ -1,9 +1,7 @@
 //! Finds the columns that an administrator has added to the extension's tables.
 
 use crate::pg::spi;
-
-/// The catalog does not say who created a column, so the install script decides which columns are queen's.
-const TABLE_DEFINITIONS: &str = include_str!("../../sql/20-tables.sql");
+use crate::pg::table_layout::TABLE_DEFINITIONS;
 
 /// The names are quoted as SQL needs them.
 pub struct AddedColumn {
@@ -25,7 +23,8 @@ pub fn all() -> Vec<AddedColumn> {
     })
 }
 
-/// Returns the name of each table, and the text of its definition up to `USING`.
+/// Returns the name of each table, and the text of its definition up to `USING`. The catalog does not say who created a
+/// column, so the install script decides which columns are queen's.
 fn definitions() -> impl Iterator<Item = (&'static str, &'static str)> {
     TABLE_DEFINITIONS
         .split("\nCREATE TABLE queen.")

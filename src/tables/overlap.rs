@@ -53,6 +53,19 @@ pub fn settled_tail(tables: &Tables, pid: i64) -> Tail {
     settled.map_or_else(|| Tail::without_messages(tables, pid), |head| Tail::of(&head))
 }
 
+/// Returns the first open append that a committed one follows, with its base.
+pub fn first_open(tables: &Tables, pid: i64) -> Option<(i64, InProgress)> {
+    let (last, _) = segment::last(tables, pid, Visibility::CommittedNow)?;
+    let segments = segment::open(tables);
+    let mut scan = segments.scan(pid, last.open_from?, last.base, Visibility::IncludingUncommitted);
+    loop {
+        let base = segments.head(&scan.forward()?).base;
+        if let Some(other) = scan.open_writer() {
+            return Some((base, other));
+        }
+    }
+}
+
 /// Returns the offset behind which a group gets all messages that were stored at or after `time`, or are still open.
 pub fn offset_before(tables: &Tables, pid: i64, time: i64) -> i64 {
     let tail = settled_tail(tables, pid);

@@ -232,6 +232,15 @@ pub fn at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
     last_from(&segments, pid, offset, |row| segments.head(row))
 }
 
+/// Returns the segment that contains `offset` or, if that is in a gap, the next committed one.
+pub fn at_or_after(tables: &Tables, pid: i64, offset: i64) -> Option<Head> {
+    let mut found = at_or_before(tables, pid, offset).filter(|head| head.end >= offset);
+    if found.is_none() {
+        heads(tables, pid, offset, i64::MAX, |head| found.replace(head).is_some());
+    }
+    found
+}
+
 /// Like [`at_or_before`], with the messages.
 pub fn stored_at_or_before(tables: &Tables, pid: i64, offset: i64) -> Option<Stored> {
     last_from(&open(tables), pid, offset, stored)

@@ -182,6 +182,21 @@ pub fn delete_message(tenant: u128, queue: &str, message_id: u128) -> bool {
     spi::execute("deleting a timer", &statement, &[uuid(tenant).into(), queue.into(), uuid(message_id).into()]) > 0
 }
 
+/// Returns the key of a timer that no client has asked for, but that stands in for an ordinary push.
+pub fn key_of_put_off(message_id: u128) -> String {
+    format!("prepared:{}", queen_core::id::format(message_id))
+}
+
+/// Deletes and returns the timer with [that key](key_of_put_off). Waits for a transaction that has locked it.
+pub fn take_put_off(tenant: u128, queue: &str, message_id: u128) -> Option<Timer> {
+    let statement = format!(
+        "WITH t AS (DELETE FROM queen.timer WHERE (tenant, queue, timer_key) = ($1, $2, $3) AND message_id = $4 \
+         RETURNING ctid AS tid, *) SELECT {COLUMNS} FROM t"
+    );
+    let values = [uuid(tenant).into(), queue.into(), key_of_put_off(message_id).into(), uuid(message_id).into()];
+    spi::query("taking a timer", &statement, &values, read).pop()
+}
+
 /// Deletes all scheduled messages and schedules of a queue. Returns whether it had any, not counting ended schedules.
 pub fn delete_of_queue(tenant: u128, queue: &str) -> bool {
     let statement = "WITH deleted AS (DELETE FROM queen.timer WHERE tenant = $1 AND queue = $2 RETURNING runs_left) \

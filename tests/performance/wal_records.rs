@@ -55,5 +55,5 @@ async fn message_in_a_full_queue_writes_few_wal_records() {
 async fn message_in_a_full_parallel_partition_writes_few_wal_records() {
     let [push, pop, ack] = records_of_one_message("all", 100).await;
     // A pop writes 5 records. Every 100 ms, it also writes one delivery hint and moves another, which takes 5 more.
-    assert!(push == 3 && pop <= 10 && ack == 1, "{push}, {pop}, {ack}");
+    assert!(push == 2 && pop <= 10 && ack == 1, "{push}, {pop}, {ack}");
 }

@@ -1,7 +1,8 @@
 //! Appends that overlap, as their producers see them. The predecessor's commit is stopped after it has passed its turn on.
 
 use crate::first_contact::{drain, sessions};
-use queen_tests::session::{BackgroundCall, Session, batch};
+use queen_tests::Cluster;
+use queen_tests::session::{BackgroundCall, Session, batch, sqlstate};
 use queen_tests::stopped_commit::{StoppedCommit, commit_behind};
 
 /// The queue `q`, whose group `g` has settled offset 0.
@@ -275,4 +276,45 @@ async fn dead_letters_commit_together_until_they_near_the_count_that_pauses() {
     first.succeed().await;
     third.result().await;
     assert_eq!(scene.observer.one("SELECT paused_at IS NOT NULL FROM queen.subscription").await, "t");
+}
+
+#[queen_tests::on_parallel_engine]
+async fn a_cancel_behind_a_predecessor_ends_a_procedure() {
+    let scene = Scene::new().await;
+    let predecessor = scene.stop(&push("p")).await;
+    let procedure =
+        scene.successor.start("DO $$ BEGIN PERFORM queen.push('q', '1'); COMMIT; PERFORM pg_sleep(0); END $$");
+    let waits = "SELECT wait_event = 'Extension' FROM pg_stat_activity";
+    scene.observer.wait_for(&format!("{waits} WHERE pid = {}", scene.successor.pid)).await;
+    scene.observer.run(&format!("SELECT pg_cancel_backend({})", scene.successor.pid)).await;
+    assert_eq!(sqlstate(&procedure.try_result().await.expect_err("a cancelled procedure")), "57014");
+    predecessor.succeed().await;
+    assert_eq!(scene.drain("g").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_push_becomes_a_timer_only_if_workers_run_and_is_cancelled_for_one_group() {
+    for has_workers in [false, true] {
+        let workers = ("queen.background_worker", if has_workers { "on" } else { "off" });
+        let cluster = Cluster::start_with(&[("max_prepared_transactions", "10"), workers]);
+        let database = cluster.fresh_database().await;
+        let [first, second] = [Session::open(&cluster, &database).await, Session::open(&cluster, &database).await];
+        first.run(&push("first")).await;
+        for group in ["g", "h"] {
+            first.pop(&format!("'q', '{group}', auto_ack => true, subscription_mode => 'all'")).await;
+        }
+        first.run(&format!("BEGIN; {}; PREPARE TRANSACTION 'a'", push("a"))).await;
+        second.run("SET lock_timeout = '200ms'; BEGIN").await;
+        let id = second.one(&push("b")).await;
+        assert_eq!(second.try_rows("PREPARE TRANSACTION 'b'").await.is_ok(), has_workers);
+        if has_workers {
+            // The workers must not store the timer before the cancel.
+            second.run("ALTER SYSTEM SET queen.fire_timers = off").await;
+            second.run("SELECT pg_reload_conf()").await;
+            first.run("COMMIT PREPARED 'b'").await;
+            first.run("COMMIT PREPARED 'a'").await;
+            assert_eq!(first.one(&format!("SELECT queen.cancel('q', '{id}', 'g')")).await, "cancelled");
+            assert_eq!([drain(&first, "q", "g").await.concat(), drain(&first, "q", "h").await.concat()], ["a", "ab"]);
+        }
+    }
 }

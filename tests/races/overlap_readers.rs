@@ -199,3 +199,32 @@ async fn hints_do_not_pile_up_while_an_append_is_always_open() {
         assert_eq!(scene.drain("g").await.len(), 1);
     }
 }
+
+#[queen_tests::on_both_engines]
+async fn a_group_behind_a_gap_is_as_late_as_the_next_message_and_is_told_to_look_again() {
+    let scene = Scene::new().await;
+    scene.observer.run("UPDATE queen.segment SET created_at = created_at - interval '1 day'").await;
+    let predecessor = scene.stop(&push("p")).await;
+    commit_behind(&scene.successor, &push("s")).await;
+    let due = scene.observer.one(r#"SELECT queen.due_json('[["q", "g"], ["q", "g", "Default"]]')"#).await;
+    assert!(!due.contains("null"), "{due}");
+    predecessor.fail().await;
+    let times = "SELECT oldest_pending_at FROM queen.depths() WHERE consumer_group = 'g'
+                 UNION ALL SELECT oldest_pending_at FROM queen.group_partitions
+                 UNION ALL SELECT oldest_unsettled_at FROM queen.group_partitions";
+    let recent = format!("SELECT count(*) FROM ({times}) t WHERE oldest_pending_at > now() - interval '1 hour'");
+    assert_eq!(scene.observer.number(&recent).await, 3);
+}
+
+#[queen_tests::on_parallel_engine]
+async fn a_seek_to_the_end_does_not_bring_a_cancelled_message_back() {
+    let scene = Scene::new().await;
+    let predecessor = scene.stop(&push("p")).await;
+    let id = commit_behind(&scene.successor, &push("s")).await.remove(0).remove(0).unwrap();
+    scene.observer.run(&format!("SELECT queen.cancel('q', '{id}', 'g')")).await;
+    let (seek, waits) = scene.successor.start_and_watch(&scene.observer, "SELECT queen.seek('q', 'g', true)").await;
+    assert!(waits);
+    predecessor.succeed().await;
+    seek.result().await;
+    assert!(scene.drain("g").await.is_empty());
+}

@@ -65,3 +65,19 @@ async fn the_commit_takes_the_partitions_in_the_order_of_their_names() {
             WINDOW w AS (ORDER BY s.created_at)) s";
     assert_eq!(db.rows(in_order).await, "2500|5000|t");
 }
+
+#[tokio::test]
+async fn a_trigger_can_flush_while_the_file_is_read() {
+    let db = Db::new().await;
+    db.run(
+        "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS $$
+           BEGIN PERFORM queen.push('audit', '1'), queen.flush(); RETURN NULL; END $$;
+         CREATE TRIGGER audit AFTER INSERT ON queen.segment FOR EACH ROW WHEN (NEW.frames > 1) EXECUTE FUNCTION audit()",
+    )
+    .await;
+    db.run(
+        "SELECT count(queen.push('q', to_jsonb(repeat('x', 20000)), (n % 12)::text)) FROM generate_series(1, 500) n",
+    )
+    .await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q', max_rows => 1000)").await, "500");
+}

@@ -26,3 +26,11 @@ async fn an_open_acknowledgment_does_not_hold_up_that_of_the_next_message() {
     db.run("SET lock_timeout = '5s'").await;
     assert_eq!(db.rows(second).await, "t");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn the_limit_of_bytes_holds_for_the_whole_call() {
+    let db = Db::new().await;
+    db.run("SELECT count(queen.push('q', to_jsonb(repeat('x', 10000000)))) FROM generate_series(1, 9)").await;
+    let pop = "SELECT count(*) FROM queen.pop('q', batch => 9, lease_each => true, jsonb_payload => false)";
+    assert_eq!(db.rows(pop).await, "7");
+}

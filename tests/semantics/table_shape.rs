@@ -47,3 +47,18 @@ async fn verify_names_a_foreign_key_to_rows_that_are_replaced() {
         db.rows(PROBLEMS).await.starts_with("the foreign key mine_gid_pid_seq_fkey refers to the table queen.cursor")
     );
 }
+
+#[tokio::test]
+async fn verify_gives_the_statement_that_creates_any_dropped_index() {
+    let db = Db::new().await;
+    let definitions = "SELECT indexdef FROM pg_indexes WHERE schemaname = 'queen' ORDER BY indexname";
+    let before = db.rows(definitions).await;
+    let drops = "SELECT string_agg('DROP INDEX ' || indexrelid::regclass, '; ') FROM pg_index i JOIN pg_class c ON c.oid = indrelid
+                  WHERE relnamespace = 'queen'::regnamespace AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid)";
+    db.run(&db.rows(drops).await).await;
+    // The first answer has only the indexes without which nothing can be checked.
+    for _ in 0..2 {
+        db.run(&db.rows("SELECT split_part(problem, 'Create it again: ', 2) FROM queen.verify()").await).await;
+    }
+    assert_eq!(db.rows(definitions).await, before);
+}

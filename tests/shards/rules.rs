@@ -249,6 +249,20 @@ async fn a_worker_declares_releases_and_fails_through_a_router() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pop_through_a_router_gives_each_job_a_lease_of_its_own() {
+    let setup = shared().await;
+    let router = setup.session().await;
+    let queue = queue_of(&router, 1, "each").await;
+    router.run(&format!("SELECT queen.push_many('{queue}', ARRAY['1', '2', '3']::jsonb[])")).await;
+    let pop = format!("queen.pop('{queue}', batch => 3, lease_each => true)");
+    let leases = router.rows(&format!("SELECT DISTINCT lease_id FROM {pop}")).await;
+    assert_eq!(leases.len(), 3);
+    for lease in leases.into_iter().flatten().flatten() {
+        assert_eq!(router.one(&format!("SELECT queen.ack_lease('{lease}')")).await, "1");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn items_reach_their_shards_with_their_options_and_every_byte() {
     let setup = shared().await;
     let router = setup.session().await;

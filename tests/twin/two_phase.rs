@@ -1,10 +1,10 @@
 //! Two-phase commit.
 
 use crate::twin::{Kind, differs, same};
-use queen_tests::{Cluster, NO_BACKGROUND_WORKER};
+use queen_tests::Cluster;
 
 fn start_cluster() -> Cluster {
-    Cluster::start_with(&[("max_prepared_transactions", "10"), NO_BACKGROUND_WORKER])
+    Cluster::start_with(&[("max_prepared_transactions", "10")])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,7 +41,7 @@ async fn only_an_ordered_partition_makes_a_prepare_wait_for_another() {
             twin.admin.run(&format!("COMMIT PREPARED '{name}'")).await;
         }
         if twin.kind != Kind::Table {
-            twin.admin.run("CALL queen.run_timers()").await;
+            twin.admin.wait_for("SELECT count(*) = 0 FROM queen.timers").await;
         }
         format!("{outcome}: {}", twin.admin.one(&twin.take_with_orders("10")).await)
     })

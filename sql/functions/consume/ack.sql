@@ -26,7 +26,8 @@
 --                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
--- Result: One row. Completing a settled message returns success and noop. A refusal raises no SQL error, but returns
+-- Result: One row. Completing a settled message returns success and noop, unless lease_id names a lease that has ended,
+--         perhaps by the first acknowledgment: so repeat one without lease_id. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
 --         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
 --           leased message came without the lease id.

@@ -5,12 +5,14 @@
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
 -- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
--- All messages of a call share one lease. Those that are not acknowledged when it expires are delivered again, with a
+-- All messages of a call share one lease, unless lease_each is set. Those that are not acknowledged when it expires are delivered again, with a
 -- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
 -- ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
--- that was committed with it. A REPEATABLE READ or SERIALIZABLE transaction gets newer messages after its first statement.
+-- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
+-- query, also counting those inside functions. Later pops get newer messages, whose data they cannot see. A message that
+-- a join drops is popped all the same.
 --
 -- After a rollback, the delivery counts neither for retryLimit nor for maxDeliveries.
 -- Messages that are past their deadline or have reached maxDeliveries become dead letters, at most 100 per partition
@@ -50,8 +52,8 @@
 --                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
 --   lease_each         If true, each message gets a lease of its own, as from single pops. Then several connections can
---                      acknowledge the messages at the same time. An ordered partition gives one message, and
---                      max_partitions does not apply.
+--                      acknowledge the messages at the same time. Commit the pop before they do. An ordered partition gives
+--                      one message unless auto_ack is set, and max_partitions does not apply.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is

@@ -1,7 +1,7 @@
 -- Stores a message in a queue when the transaction commits, or later. If the transaction rolls back, the message is not stored.
 -- Needs no setup: the first push creates the queue and the partition.
 --
--- The session keeps its pushes in memory until the commit, so other sessions do not wait for it. All pushes of a
+-- The session keeps its pushes until the commit, so other sessions do not wait for it. All pushes of a
 -- transaction to one partition are stored together and in order. To read the result, write
 -- `SELECT … FROM queen.push(…)`: with `SELECT (queen.push(…)).*`, PostgreSQL pushes once for each of the seven columns.
 --
@@ -56,7 +56,8 @@
 -- Example: SELECT * FROM queen.push('reminders', '{"invoice": 7}', delay => '14 days', timer_key => 'invoice-7');
 -- Tables: queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.ready (all at
 --         commit); with delay or deliver_at only queen.timer.
--- Locks: None before the commit. During the commit, the partitions, in ascending order. With timer_key, the
+-- Locks: None before the commit. During the commit, the partitions, in ascending order; the option overlappingPushes
+--        says whether the next push waits for the whole commit. With timer_key, the
 --        row of the timer until the transaction ends, so two transactions that take two keys in opposite order can
 --        deadlock. With `unique_until => 'started'`, a duplicate keeps the consumers of its partition waiting during
 --        the commit, because they would otherwise miss the changes of this transaction.

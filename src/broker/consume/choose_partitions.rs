@@ -336,7 +336,8 @@ impl Search<'_> {
             return Ok(Some(false));
         }
         let has_claimed = revisit == Revisit::Arranged || (revisit == Revisit::Soon && consumer.may_share());
-        if due.others_wait && has_claimed && delivery_hints::may_pile_up(consumer) {
+        let may_overlap = !has_found || self.request.budget.has_met_overlap;
+        if due.others_wait && has_claimed && may_overlap && delivery_hints::may_pile_up(consumer) {
             if revisit == Revisit::Arranged && !self.request.auto_ack {
                 delivery_hints::remove_repeated(tables, group.gid, due);
             } else if delivery_hints::merge_due(tables, group.gid, due, 64) {

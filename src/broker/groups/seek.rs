@@ -40,6 +40,9 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     let group = subscribe::for_seek(tables, queue, group_name, new);
     let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
     delivery_hints::move_group(tables, &group, &pids, |pid| {
+        if matches!(target, Target::End) {
+            wait_if_ahead(tables, queue, &group, pid);
+        }
         committed_after(tables, pid, target, &StoredRange::read(tables, pid))
     });
     let moved = pids.len() as i64;
@@ -54,6 +57,16 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     transaction::require_durable();
     transaction::wake_consumers(queue.qid);
     moved
+}
+
+/// A cancel can move a group past an open append. A seek to the end must not move it back, so it waits for that append.
+fn wait_if_ahead(tables: &Tables, queue: &Queue, group: &Subscription, pid: i64) {
+    while let Some((base, open)) = overlap::first_open(tables, pid)
+        && let Some(partition) = &partition::by_pid(tables, pid)
+        && (Consumer { tables, queue, partition, group }).received_upto() >= base
+    {
+        open.wait();
+    }
 }
 
 /// Returns the sorted primary keys of the queue's partitions whose creation has committed. For each partition that an

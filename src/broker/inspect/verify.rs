@@ -22,9 +22,11 @@ pub struct Problem {
 /// problem to the callback `report`.
 pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut report: impl FnMut(Problem)) -> Result<()> {
     let misshapen = table_shape::problems();
-    if !misshapen.is_empty() {
-        let text = |problem: &table_shape::Problem| format!("{}. {}", problem.text, problem.remedy);
-        misshapen.iter().for_each(|problem| report(Problem { partition_id: None, base: None, text: text(problem) }));
+    let can_read = misshapen.is_empty();
+    for problem in if can_read { table_shape::missing_indexes() } else { misshapen } {
+        report(Problem { partition_id: None, base: None, text: format!("{}. {}", problem.text, problem.remedy) });
+    }
+    if !can_read {
         return Ok(());
     }
     let opener = Opener::new();

@@ -142,7 +142,7 @@ impl StoredRange {
         match self.cached_time {
             Some((cached, time)) if cached == offset => time,
             _ => {
-                let time = segment::at_or_before(tables, self.pid, offset).map(|segment| segment.created_at);
+                let time = segment::at_or_after(tables, self.pid, offset).map(|segment| segment.created_at);
                 self.cached_time = Some((offset, time));
                 time
             }

@@ -9,7 +9,7 @@ use crate::pg::table::Tables;
 use crate::pg::transaction::nest_level;
 use crate::pg::{clock, out_of_memory};
 use foldhash::HashMap;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
 
 /// Number of message ids reserved at once for a partition, so that messages stored together get consecutive ids.
@@ -92,6 +92,7 @@ impl Pending {
 
 thread_local! {
     static PENDING: RefCell<Pending> = RefCell::default();
+    static IS_APPENDING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The result of [`add`], with the id of the message.
@@ -192,6 +193,23 @@ pub fn clear() {
     forget_first_offsets();
 }
 
+/// A running [`append_all`]. A trigger can flush again, while the outer call still reads the log.
+struct Appending {
+    is_nested: bool,
+}
+
+impl Appending {
+    fn begin() -> Self {
+        Self { is_nested: IS_APPENDING.replace(true) }
+    }
+}
+
+impl Drop for Appending {
+    fn drop(&mut self) {
+        IS_APPENDING.set(self.is_nested);
+    }
+}
+
 /// Appends all pending pushes. Returns the number of messages that this call has written to their partitions. Skips
 /// pushes that turn out to be duplicates during the append, and counts them in their queue's statistics.
 pub fn append_all(phase: TransactionPhase) -> Result<i64> {
@@ -203,7 +221,7 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
         let start = std::mem::replace(&mut p.appended, p.log.end());
         (start..p.appended, p.log.in_memory(start))
     });
-    let mut stored = 0;
+    let (mut stored, appending) = (0, Appending::begin());
     match in_memory {
         Some((bytes, start)) => {
             let (tables, pushes) = (Tables::default(), push_log::pushes_in(&bytes[start..]));
@@ -218,6 +236,7 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     }
     // A long import that flushes from time to time needs no file.
     if phase == TransactionPhase::Running
+        && !appending.is_nested
         && nest_level() == 1
         && is_empty()
         && PENDING.with_borrow(|p| p.keys.is_empty())

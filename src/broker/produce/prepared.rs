@@ -2,12 +2,12 @@
 //!
 //! A prepared transaction holds its partitions until its coordinator commits it. Two that are prepared in two databases
 //! at once could wait for each other, and neither server would see the deadlock. So messages whose partition is held
-//! become timers that are due at once. They keep their ids.
+//! become timers that are due at once. They keep their ids, and a `cancel` stores them first.
 
 use crate::broker::produce::message::{Push, Pushed};
 use crate::error::Result;
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::{clock, schedule, transaction};
 use crate::settings;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
@@ -17,7 +17,8 @@ use queen_core::envelope::KeyRing;
 /// Returns whether a timer can do the same as these pushes, which go to one partition.
 pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[usize]) -> bool {
     let fits_a_timer = |push: &Push<'_>| push.id.is_some() && push.unique_until.is_none() && !push.by_broker;
-    settings::fire_timers()
+    // A program that schedules nothing has no reason to run timers itself.
+    (schedule::has_launcher() && settings::background_worker() && settings::fire_timers())
         && queue.options.parallel.includes(&pushes[of_partition[0]].partition)
         && of_partition.iter().all(|&i| fits_a_timer(&pushes[i]))
 }
@@ -40,7 +41,7 @@ pub(super) fn put_off(
         timer::put(&NewTimer {
             tenant: push.tenant,
             queue: &push.queue,
-            key: None,
+            key: Some(&timer::key_of_put_off(message_id)),
             partition: &push.partition,
             deliver_at: now,
             message_id,

@@ -313,6 +313,13 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
     stored.map_err(Failure::into_message)
 }
 
+/// Appends the message with this id now, if a prepared transaction has put it off.
+pub fn store_if_put_off(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Result<()> {
+    let Some(timer) = timer::take_put_off(tenant, queue, message_id) else { return Ok(()) };
+    let pushes = [as_push(&timer, &Opener::new())?];
+    count_duplicates(tables, &pushes, &append(tables, &pushes, TransactionPhase::Running)?)
+}
+
 fn as_push<'a>(timer: &'a Timer, opener: &Opener) -> Result<Push<'a>> {
     let mut push = Push {
         transaction_id: timer.transaction_id.as_deref().map(Into::into),

@@ -9,6 +9,7 @@ use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch}
 use crate::broker::position::progress::State;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
+use crate::broker::produce::timer::store_if_put_off;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
@@ -55,6 +56,7 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
         // Store the message instead of dropping it, because other groups must still get it.
         pending::append_all(TransactionPhase::Running)?;
     }
+    store_if_put_off(tables, tenant, queue, message_id)?;
     let mut result = CancelResult::Unknown;
     if timer::delete_message(tenant, queue, message_id) {
         result = CancelResult::Cancelled;

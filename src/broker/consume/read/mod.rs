@@ -4,7 +4,7 @@ mod undeliverable;
 
 use crate::broker::consume::delivery_hints::{WINDOW_FULL, due_at};
 use crate::broker::consume::segment_cache::{self, ClaimedSegment};
-use crate::broker::position::Consumer;
+use crate::broker::position::{Consumer, RECHECK};
 use crate::error::Result;
 use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
@@ -18,7 +18,7 @@ use undeliverable::Next;
 
 /// Number of uncompressed bytes after which a pop stops reading messages. A pop's result must fit into memory, and its
 /// JSON must not exceed PostgreSQL's limit of 1 GB per value.
-const POP_BYTES: usize = 64 << 20;
+pub const POP_BYTES: usize = 64 << 20;
 
 /// Pause before a message of an open append is tried again, if its group has received it, in microseconds. That takes a
 /// cancel of a later message.
@@ -38,6 +38,8 @@ pub struct Budget {
     pub caller: StatementSnapshot,
     /// The commits of the claimed messages. The pop waits for them when it has unlocked the position.
     pub unflushed: Unflushed,
+    /// Whether the pop has read a segment whose append overlapped with another.
+    pub has_met_overlap: bool,
 }
 
 impl Budget {
@@ -53,6 +55,7 @@ impl Budget {
             keys: None,
             caller: StatementSnapshot::SEES_ALL,
             unflushed: Unflushed::default(),
+            has_met_overlap: false,
         }
     }
 
@@ -125,10 +128,13 @@ pub fn readable_at(consumer: &Consumer<'_>, from: i64, now: i64) -> Result<Optio
         written_at = Some(head.created_at);
         Ok(false)
     })?;
-    if written_at.is_none()
-        && let Gap::Hole(next) = overlap::gap_at(tables, pid, first)
-    {
-        written_at = segment::at_or_before(tables, pid, next).map(|head| head.created_at);
+    match written_at.is_none().then(|| overlap::gap_at(tables, pid, first)) {
+        Some(Gap::Hole(next)) => written_at = segment::at_or_before(tables, pid, next).map(|head| head.created_at),
+        // If the open append fails, no commit announces the message behind it.
+        Some(Gap::Open) if segment::tail(tables, pid, Visibility::CommittedNow).offset > first => {
+            return Ok(Some(now + RECHECK));
+        }
+        _ => {}
     }
     let held_back = |at| delayed_until(consumer, at, now).or_else(|| gathered_until(consumer, from - 1, at, now));
     Ok(written_at.map(|at| held_back(at).unwrap_or(now)))
@@ -252,6 +258,7 @@ impl<'a> Reader<'a> {
                 return Ok(false);
             }
             budget.unflushed.add(head.origin);
+            budget.has_met_overlap |= head.open_from.is_some();
             let segment = segment_cache::load(pid, head, load);
             let measured = segment.check().and_then(|raw| {
                 let (end, counted) = (segment.end.min(last), segment.counted_bytes(raw, budget.exact_bytes));
@@ -308,6 +315,8 @@ impl<'a> Reader<'a> {
             }
         };
         let last = stored.end();
+        // The skipped segments are not read.
+        budget.has_met_overlap = true;
         budget.unflushed.add(stored.origin);
         let segment = segment_cache::single(&stored, last)?;
         let bytes = segment.check()?;
