@@ -31,4 +31,7 @@ pub extern "C-unwind" fn _PG_init() {
     commit::register();
     pg::shared_memory::register();
     background_worker::register();
+    if pg::worker::is_server_starting() {
+        queen_core::mask::prepare();
+    }
 }

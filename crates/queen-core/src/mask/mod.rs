@@ -3,11 +3,13 @@
 //! A text that only may be a secret is masked, too, because a stored password is worse than a masked id. Searching a
 //! text for credentials takes linear time.
 
+mod pattern;
 mod prose;
 mod traceback;
 
 use crate::names::{MAX_ERROR_TEXT_BYTES, clean_error_text};
-use regex::{Captures, Regex};
+use pattern::Pattern;
+use regex::Captures;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 pub use traceback::{MAX_TRACEBACK_BYTES, traceback};
@@ -32,7 +34,7 @@ const SHORT_NAMES: &str = "pass|pw|pin|otp|sig|sid|jwt";
 ///
 /// If a pattern has groups, the first group is the name of the credential, such as `password=`, which is not masked.
 /// The other groups of a pattern are opening quotes, which are kept around the replacement.
-static PATTERNS: LazyLock<Option<Vec<Regex>>> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Pattern; 15]> = LazyLock::new(|| {
     let name = format!(r"\b(?:[\w.-]*(?:{NAMES})[\w.-]*|(?:[\w.-]*[_.-])?(?:{SHORT_NAMES}))");
     // The value of a credential is quoted text, a text in brackets, a YAML block or a word. A text in brackets ends
     // with its line or, if the line ends with an opening bracket, at the closing bracket.
@@ -72,18 +74,20 @@ static PATTERNS: LazyLock<Option<Vec<Regex>>> = LazyLock::new(|| {
         // Matches access keys of well-known services by their prefixes.
         r"\b(?:(?:sk|pk|rk)[-_][A-Za-z0-9_-]{8,}|(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA)[A-Z0-9]{12,}|gh[pousr]_[A-Za-z0-9]{16,}|github_pat_\w{16,}|xox[a-z]-[A-Za-z0-9-]{8,}|xapp-[A-Za-z0-9-]{8,}|AIza[A-Za-z0-9_-]{16,}|glpat-[A-Za-z0-9_-]{12,}|npm_[A-Za-z0-9]{16,}|hf_[A-Za-z0-9]{16,}|SG\.[A-Za-z0-9_.-]{16,}|ya29\.[A-Za-z0-9_-]{12,}|whsec_[A-Za-z0-9]{12,}|sq0[a-z]{3}-[A-Za-z0-9_-]{16,})".to_owned(),
     ];
-    patterns.iter().map(|pattern| Regex::new(pattern).ok()).collect()
+    patterns.map(Pattern::new)
 });
 
 /// Matches an escaped ASCII character in JSON (`\u0077`) or in a URL (`%3D`).
-static ESCAPED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"(?i)(?:\\+u00|%)([2-7][0-9a-f])").ok());
+static ESCAPED: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(r"(?i)(?:\\+u00|%)([2-7][0-9a-f])"));
 
 /// Matches long words that could be secret keys in hexadecimal or base64.
-static LONG_WORDS: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[A-Za-z0-9+/_-]{32,}={0,2}").ok());
+static LONG_WORDS: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(r"[A-Za-z0-9+/_-]{32,}={0,2}"));
 /// Matches digits that could be a card number, with or without separators. Also matches UUIDs, so that the search skips
 /// their digits.
-static DIGITS: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b|\b[0-9]{4}(?:[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4}){3}[0-9]{0,3}|\b[0-9]{4}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{6}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4,5}|[0-9](?:[ .-]?[0-9]){12,}").ok()
+static DIGITS: LazyLock<Pattern> = LazyLock::new(|| {
+    Pattern::new(
+        r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b|\b[0-9]{4}(?:[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4}){3}[0-9]{0,3}|\b[0-9]{4}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{6}[\s\x{2010}-\x{2015}.,_/|-]{1,3}[0-9]{4,5}|[0-9](?:[ .-]?[0-9]){12,}",
+    )
 });
 
 /// Replaces everything in a text that looks like a credential or a card number.
@@ -95,11 +99,18 @@ pub fn mask(text: &str) -> Cow<'_, str> {
     try_mask(text).unwrap_or(Cow::Borrowed(REDACTED))
 }
 
+/// Compiles all patterns now, so that the processes which are forked later need not.
+pub fn prepare() {
+    for text in ["a", "\u{e4}"] {
+        traceback(text);
+    }
+}
+
 /// Does the work of [`mask`]. Returns `None` if a pattern does not compile.
 fn try_mask(text: &str) -> Option<Cow<'_, str>> {
     let masked = mask_patterns(text)?;
     let mut decoded = to_ascii(&masked);
-    let escaped = ESCAPED.as_ref()?;
+    let escaped = ESCAPED.for_text(&decoded)?;
     // Repeat the replacement, because a character can be escaped several times. The loop ends, because each replacement
     // makes the text shorter.
     while let Cow::Owned(shorter) = escaped.replace_all(&decoded, unescaped) {
@@ -146,17 +157,17 @@ fn unescaped(captures: &Captures<'_>) -> String {
 
 fn mask_patterns(text: &str) -> Option<Cow<'_, str>> {
     let mut masked = Cow::Borrowed(text);
-    for pattern in PATTERNS.as_ref()? {
+    for pattern in PATTERNS.iter() {
         replace(&mut masked, pattern, |captures| {
             let name = captures.get(1).map_or("", |name| name.as_str());
             let separator = if name.is_empty() || name.ends_with(|c: char| !c.is_alphanumeric()) { "" } else { ": " };
             let quote = (2..captures.len()).find_map(|n| captures.get(n)).map_or("", |quote| quote.as_str());
             format!("{name}{separator}{quote}{REDACTED}{quote}")
-        });
+        })?;
     }
     let mask_if = |is_secret: bool, found: &str| if is_secret { REDACTED.to_owned() } else { found.to_owned() };
-    replace(&mut masked, LONG_WORDS.as_ref()?, |found| mask_if(is_key(&found[0]), &found[0]));
-    replace(&mut masked, DIGITS.as_ref()?, |found| mask_if(has_card_number(&found[0]), &found[0]));
+    replace(&mut masked, &LONG_WORDS, |found| mask_if(is_key(&found[0]), &found[0]))?;
+    replace(&mut masked, &DIGITS, |found| mask_if(has_card_number(&found[0]), &found[0]))?;
     // Mask secrets in sentences after card numbers, because this step would mask only the first group of digits in a
     // card number with spaces.
     if let Cow::Owned(changed) = prose::mask(&masked)? {
@@ -185,10 +196,11 @@ pub fn error_text(text: &str) -> String {
     clean_error_text(&masked)
 }
 
-fn replace(text: &mut Cow<'_, str>, regex: &Regex, with: impl Fn(&Captures<'_>) -> String) {
-    if let Cow::Owned(changed) = regex.replace_all(text, with) {
+fn replace(text: &mut Cow<'_, str>, pattern: &Pattern, with: impl Fn(&Captures<'_>) -> String) -> Option<()> {
+    if let Cow::Owned(changed) = pattern.for_text(text)?.replace_all(text, with) {
         *text = Cow::Owned(changed);
     }
+    Some(())
 }
 
 fn is_key(word: &str) -> bool {

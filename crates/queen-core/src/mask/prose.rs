@@ -3,14 +3,13 @@
 //! The word after a keyword such as `password` or `token` is masked, unless it is in a list of ordinary words, as in
 //! "password expired".
 
-use super::REDACTED;
-use regex::Regex;
+use super::{Pattern, REDACTED};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 /// Matches a keyword such as `password`, and the word or quoted text that may be the secret. Between the keyword and
 /// the secret, a limited number of words such as `is` can occur, so that matching takes linear time.
-static PROSE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+pub(super) static PROSE: LazyLock<Pattern> = LazyLock::new(|| {
     let pattern = r#"(?ix)
         (?: (?<plain> passw(?:or)?[dt] | passphrase | passcode | pwd | secret (?:[\x20_-]?key)? | token
               | (?:api|access|private|account|shared|encryption)[\x20_-]?key | credential | session[\x20_-]?id ) s?
@@ -25,7 +24,7 @@ static PROSE: LazyLock<Option<Regex>> = LazyLock::new(|| {
               (?: [\t\x20]+ (?:now|currently|still|just|really) )? [\t\x20]+
             | [\t\x20]+ ) )
         (?<value> "[^"\r\n]{1,200}" | '[^'\r\n]{1,200}' | `[^`\r\n]{1,200}` | [^\s"]+ )"#;
-    Regex::new(pattern).ok()
+    Pattern::new(pattern)
 });
 
 #[rustfmt::skip]
@@ -66,7 +65,7 @@ const MIN_SECRET_CHARS: usize = 3;
 
 /// Masks secrets in sentences.
 pub fn mask(text: &str) -> Option<Cow<'_, str>> {
-    let regex = PROSE.as_ref()?;
+    let regex = PROSE.for_text(text)?;
     let (mut out, mut copied, mut at) = (String::new(), 0, 0);
     while let Some(found) = regex.captures_at(text, at) {
         let (Some(between), Some(value)) = (found.name("between"), found.name("value")) else { break };
@@ -155,7 +154,7 @@ mod tests {
     #[test]
     fn ordinary_words_are_sorted_and_the_pattern_compiles() {
         assert!(ORDINARY.is_sorted());
-        assert!(PROSE.is_some());
+        assert!(PROSE.for_text("a").is_some() && PROSE.for_text("\u{e4}").is_some());
     }
 
     #[test]

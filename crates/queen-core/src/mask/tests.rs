@@ -73,10 +73,23 @@ const TEXTS_WITH_SECRETS: &[(&str, &str)] = &[
     ("---- BEGIN SSH2 ENCRYPTED PRIVATE KEY ----\nP2/56wAA\n---- END SSH2", "P2/56wAA"),
 ];
 
+fn all_patterns() -> impl Iterator<Item = &'static Pattern> {
+    PATTERNS.iter().chain([&*ESCAPED, &*LONG_WORDS, &*DIGITS, &*prose::PROSE, &*traceback::PLACES])
+}
+
 #[test]
-fn all_patterns_compile() {
-    assert_eq!(PATTERNS.as_ref().map(Vec::len), Some(15));
-    assert!(ESCAPED.is_some() && LONG_WORDS.is_some() && DIGITS.is_some());
+fn the_forms_of_a_pattern_for_ascii_and_for_unicode_find_the_same() {
+    let places = "File \"/app/a_b.py\", line 7, in run\n at x.y (/a/b.js:1:2)\n 3: a::b::c";
+    let texts = TEXTS_WITH_SECRETS.iter().map(|(text, _)| *text).chain([places]).filter(|text| text.is_ascii());
+    for (text, pattern) in texts.flat_map(|text| all_patterns().map(move |pattern| (text, pattern))) {
+        let [narrow, wide] = ["a", "\u{e4}"].map(|kind| {
+            let found = pattern.for_text(kind).expect("it compiles").captures_iter(text);
+            found
+                .map(|groups| groups.iter().map(|group| group.map(|g| g.range())).collect::<Vec<_>>())
+                .collect::<Vec<_>>()
+        });
+        assert_eq!(narrow, wide, "{text}");
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Masks the traceback of a failure, and keeps its end, where Python names the place of the error.
 
 use super::mask;
+use super::pattern::Pattern;
 use crate::names::clean_text;
-use regex::Regex;
 use std::sync::LazyLock;
 
 /// Maximum length of a stored traceback.
@@ -12,19 +12,19 @@ const MAX_MASKED_BYTES: usize = 2 * MAX_TRACEBACK_BYTES;
 
 /// Matches whole lines that only name a place in the source, as Python, Rust and Node.js write them. They are not
 /// masked, because a long path looks like a key, and `token.rs:12` like a secret with its value.
-static PLACES: LazyLock<Option<Regex>> = LazyLock::new(|| {
+pub(super) static PLACES: LazyLock<Pattern> = LazyLock::new(|| {
     let path = r"(?:[A-Z]:|file://)?[\w./\\+~\x20-]+\.[a-z]{1,4}";
     let python = format!(r#"File "{path}", line [0-9]+(?:, in [\w.<>]+)?"#);
     let at = format!(r"(?:panicked )?at (?:[\w.<> ]+ \()?{path}(?::[0-9]{{1,6}}){{1,2}}[):]?");
     let rust_function = r"[0-9]+: [\w<&]+(?:::[\w<>{}&,\x20]+)+";
-    Regex::new(&format!(r"(?m)^[\t |]*(?:{python}|{at}|{rust_function})$")).ok()
+    Pattern::new(format!(r"(?m)^[\t |]*(?:{python}|{at}|{rust_function})$"))
 });
 
 /// Masks a traceback like an error text, and returns its last 16 KiB. A blank traceback is none.
 pub fn traceback(text: &str) -> Option<String> {
     let text = end_of(text, MAX_MASKED_BYTES).replace("\r\n", "\n");
     let (mut masked, mut done) = (String::with_capacity(text.len()), 0);
-    for place in PLACES.iter().flat_map(|places| places.find_iter(&text)) {
+    for place in PLACES.for_text(&text).into_iter().flat_map(|places| places.find_iter(&text)) {
         masked += &mask(&text[done..place.start()]);
         // Some patterns of secrets include the end of their line.
         if !masked.is_empty() && !masked.ends_with('\n') {
