@@ -39,6 +39,24 @@ groups:
           summary: "Retention has not run for {{ $value | humanizeDuration }}"
           description: "Messages are kept longer than their queues demand, and the disk fills up. The background worker and the sidecar run retention. The log of PostgreSQL says why it fails."
 
+      - alert: QueenRetentionBehind
+        expr: min(queen_retention_behind_seconds) > 600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Retention is {{ $value | humanizeDuration }} behind"
+          description: "Messages expire faster than they are deleted, and the disk fills up. If a scheduler calls queen.run_maintenance, call it more often, or with a larger max_ms."
+
+      - alert: QueenRetentionHeld
+        expr: max by (queue, group) (queen_retention_held_messages) > 100000
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} keeps {{ $value | humanize }} old messages of {{ $labels.queue }}"
+          description: "Retention deletes nothing behind a message that a group has not settled. SELECT held FROM queen.maintenance names it. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it."
+
       - alert: QueenTimersOverdue
         expr: min(queen_timers_overdue) > 0
         for: 5m

@@ -51,7 +51,7 @@ COMMENT ON COLUMN queen.message.headers IS 'The headers from the producer, or NU
 COMMENT ON COLUMN queen.message.trace_id IS 'The trace id from the producer, or NULL.';
 COMMENT ON COLUMN queen.message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
-COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop without lease_each. NULL with auto_ack.';
+COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop, but not of pop_each. NULL with auto_ack.';
 COMMENT ON COLUMN queen.message.consumer_group IS 'The consumer group that received the message. __QUEUE_MODE__ is the group of consumers that name none.';
 COMMENT ON COLUMN queen.message.delivery_attempt IS 'How often the first message of the batch has been delivered to the group, including this time.';
 COMMENT ON COLUMN queen.message.failures IS 'How often consumers of the group have reported that the message failed.';

@@ -62,7 +62,7 @@ CREATE TABLE queen.segment (
 ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
 
 -- The highest offset that retention has removed from a partition. If a partition has several rows, the highest offset
--- is valid. A partition without a row has lost no messages.
+-- is valid. A partition without a row has lost no messages. The pid -qid stands for all removed partitions of a queue.
 CREATE TABLE queen.trimmed (
     pid  bigint NOT NULL,
     upto bigint NOT NULL
@@ -119,7 +119,8 @@ ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
     autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
 ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
 
--- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
+-- When a consumer first waited for a group that does not exist yet: the oldest row of the group. The newest
+-- says when one last did, to the hour.
 CREATE TABLE queen.first_wait (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -343,8 +344,8 @@ CREATE TRIGGER dlq_tally_delete AFTER DELETE ON queen.dead_letter_record
     REFERENCING OLD TABLE AS before
     FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_tally_change();
 
--- The audit log of actions on dead letters and consumer groups. A trigger refuses to change or delete its rows
--- (dlq_event_refuse.sql).
+-- The audit log of actions on dead letters and consumer groups. A trigger refuses to change its rows, or to delete any
+-- but expired ones (dlq_event_refuse.sql).
 CREATE TABLE queen.dlq_event (
     seq            bigint GENERATED ALWAYS AS IDENTITY CONSTRAINT dlq_event_pkey PRIMARY KEY,
     at             timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
@@ -514,7 +515,12 @@ CREATE TABLE queen.maintenance_progress (
     checked_pid bigint NOT NULL DEFAULT 0,
     lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
     deleting   bigint NOT NULL DEFAULT 0,  -- the part of spent that expired rows have caused
-    has_left_some boolean NOT NULL DEFAULT false  -- whether the round must go through all queues again
+    has_left_some boolean NOT NULL DEFAULT false, -- whether the round must go through all queues again
+    tidied_parts integer NOT NULL DEFAULT 0,      -- how many kinds of unneeded rows the round has deleted
+    held_so_far text NOT NULL DEFAULT '[]',-- JSON: what groups keep retention from deleting, in the current round
+    held       text NOT NULL DEFAULT '[]', -- and in the last one
+    audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
+    audit_seq  bigint NOT NULL DEFAULT 0   -- up to here, the audit log has only entries that stay for ever
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -592,6 +598,14 @@ CREATE TABLE queen.restored_table (
 ) USING heap;
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
+-- Room that queen gives up when the disk is full (src/pg/reserve.rs). Its rows mean nothing, and a dump does not contain them.
+CREATE TABLE queen.reserve (
+    filler text NOT NULL
+) USING heap WITH (autovacuum_enabled = off, vacuum_truncate = off, fillfactor = 10);
+ALTER TABLE queen.reserve REPLICA IDENTITY FULL;
+-- With this fillfactor, each row takes a page.
+INSERT INTO queen.reserve SELECT pg_catalog.repeat('.', 500) FROM pg_catalog.generate_series(1, 256);
+
 -- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
 -- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
 ALTER TABLE queen.segment SET (vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -642,8 +656,7 @@ ALTER TABLE queen.dlq_tally REPLICA IDENTITY FULL;
 ALTER TABLE queen.dlq_tally_filed REPLICA IDENTITY FULL;
 ALTER TABLE queen.trace_name REPLICA IDENTITY FULL;
 
--- Allocate the first page of these tables now, so that maintain() and drop_queue() can insert a row even if the disk is
--- full.
+-- Allocate the first page of these tables now, which saves some of the reserve on a full disk.
 INSERT INTO queen.trimmed VALUES (0, 0);
 DELETE FROM queen.trimmed;
 INSERT INTO queen.dlq_event (seq, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail) OVERRIDING SYSTEM VALUE

@@ -512,7 +512,16 @@ COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported 
 GRANT SELECT ON queen.workers TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
-SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
+SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,
+       CASE WHEN m.spent > 0 AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
+            THEN greatest(clock_timestamp() - m.due_at, '0') ELSE '0' END AS behind,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partition', p.name, 'offset', h."offset",
+                                                     'messages', h.messages) ORDER BY h.messages DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(gid bigint, pid bigint, "offset" bigint, messages bigint)
+          JOIN queen.subscription s ON s.gid = h.gid
+          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
+          JOIN queen.partition p ON p.pid = h.pid
+         WHERE current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -521,4 +530,6 @@ COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all qu
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
+COMMENT ON COLUMN queen.maintenance.behind IS 'For how long the current round has been due. 0 between rounds.';
+COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
 GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;

@@ -5,8 +5,8 @@
 //! the time at which each database needs its next worker. The process that launches the background workers has no
 //! database connection, because a connection would block `DROP DATABASE`, `ALTER DATABASE … RENAME` and copies of the
 //! database. A worker ends after [`WORKER_LIFE`], because `DROP DATABASE` waits only 5 seconds for other sessions to
-//! end. A worker also ends if its database has no work due within the duration [`IDLE`]. When a database without a
-//! worker has work again, the launcher starts another worker there.
+//! end. A worker also ends if its database has no work due within the duration [`IDLE`], or if another database
+//! waits for its slot. When a database without a worker has work again, the launcher starts another worker there.
 //!
 //! If the launcher was terminated or has crashed, PostgreSQL restarts it. If a worker was terminated or has crashed,
 //! the launcher starts another one.
@@ -18,6 +18,7 @@ use crate::broker::groups::subscribe;
 use crate::broker::produce::timer;
 use crate::broker::queues::maintenance;
 use crate::pg::lock_timeout::with_lock_timeout;
+use crate::pg::schedule::Work;
 use crate::pg::worker::{self, Worker};
 use crate::pg::{extension_version, schedule};
 use crate::settings;
@@ -32,6 +33,10 @@ const MAX_WORKERS: usize = 3;
 const IDLE: Duration = Duration::from_secs(1);
 /// Time after which a background worker ends, even if its database has more work.
 const WORKER_LIFE: Duration = Duration::from_secs(3);
+/// Time for which a busy worker keeps its slot although another database waits.
+const TURN: Duration = Duration::from_millis(100);
+/// Length of a step of maintenance, during which no timer fires.
+const STEP: Duration = Duration::from_millis(50);
 /// Time after which PostgreSQL restarts a launcher that has ended.
 const LAUNCHER_RESTART: Duration = Duration::from_secs(5);
 /// Time until the launcher tries again to start a worker if all `max_worker_processes` are in use.
@@ -67,7 +72,7 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
     schedule::announce_launcher();
     // Start a worker in every database once, because the launcher cannot see where the extension is installed.
     for database in worker::databases() {
-        schedule::bring_forward(database, Duration::ZERO);
+        schedule::bring_forward(database, Duration::ZERO, Work::Housekeeping);
     }
     let mut running: Vec<(Oid, Worker)> = Vec::new();
     let mut warned_at: Option<Instant> = None;
@@ -99,6 +104,10 @@ struct NoSlot;
 /// Starts a worker in each database in which maintenance, replays or scheduled messages are due. Returns how long the
 /// launcher may sleep until it must start the next worker.
 fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Result<Duration, NoSlot> {
+    let want_slot = |running: &[(Oid, Worker)]| {
+        schedule::want_slot_of(&running.iter().map(|(database, _)| *database).collect::<Vec<_>>());
+    };
+    want_slot(&[]);
     for (database, wait) in schedule::by_due_time() {
         if running.iter().any(|(busy, _)| *busy == database) {
             continue;
@@ -107,6 +116,7 @@ fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Result<Duration, NoSlo
             return Ok(wait.min(schedule::LONGEST));
         }
         if running.len() == MAX_WORKERS {
+            want_slot(running);
             break;
         }
         if !worker::accepts_connections(database) {
@@ -119,7 +129,10 @@ fn start_due_workers(running: &mut Vec<(Oid, Worker)>) -> Result<Duration, NoSlo
                 schedule::postpone(database);
                 running.push((database, worker));
             }
-            None => return Err(NoSlot),
+            None => {
+                want_slot(running);
+                return Err(NoSlot);
+            }
         }
     }
     // At this point, every database with work has a background worker, or `MAX_WORKERS` workers are running. PostgreSQL
@@ -143,16 +156,26 @@ pub extern "C-unwind" fn queen_worker(argument: Datum) {
             pgrx::warning!("no background work is done in database {}: {}. {hint}", database.to_u32(), error.message);
             return;
         }
-        let wait = BackgroundWorker::transaction(|| worker::has_extension().then(work));
-        let Some(wait) = wait else { return schedule::postpone_without_extension(database) };
-        // Append due scheduled messages to their queues in a separate transaction, because appending locks partitions
-        // until the transaction ends.
-        let wait = wait.min(BackgroundWorker::transaction(|| timer::fire(None)));
-        schedule::bring_forward(database, wait);
-        if wait > IDLE || started.elapsed() > WORKER_LIFE {
+        // Each task has a transaction of its own, because it locks partitions until that ends.
+        let mut next = Instant::now() + schedule::LONGEST;
+        for (task, work) in TASKS {
+            let Some(wait) = BackgroundWorker::transaction(|| worker::keep_extension().then(task)) else {
+                return schedule::postpone_without_extension(database);
+            };
+            if wait < schedule::LONGEST {
+                schedule::bring_forward(database, wait, work);
+                next = next.min(Instant::now() + wait);
+            }
+        }
+        let wait = next.saturating_duration_since(Instant::now());
+        let has_had_turn = !wait.is_zero() || started.elapsed() > TURN;
+        if wait > IDLE || started.elapsed() > WORKER_LIFE || (has_had_turn && schedule::gives_up_slot()) {
             return;
         }
         worker::sleep(wait);
+        if !wait.is_zero() && Instant::now() < next && schedule::gives_up_slot() {
+            return;
+        }
     }
 }
 
@@ -178,18 +201,20 @@ fn work_for_pop(database: Datum, work: fn(&str)) {
     // The pop must not wait for a standby. Whatever builds on this commit comes later in the WAL.
     worker::set(c"synchronous_commit", c"off");
     BackgroundWorker::transaction(|| {
-        if worker::has_extension() {
-            with_lock_timeout(FOR_POP_LOCK_TIMEOUT, || work(worker::text()));
-        }
+        with_lock_timeout(FOR_POP_LOCK_TIMEOUT, || worker::keep_extension().then(|| work(worker::text())));
     });
 }
 
-/// Runs a short step of maintenance, and replays one batch of dead letters. Returns the time until the next step of
-/// maintenance or the next replay of dead letters is due.
-fn work() -> Duration {
+/// What a worker does in turn. Each task is short, and returns the time until it is due again.
+const TASKS: [(fn() -> Duration, Work); 3] =
+    [(fire_timers, Work::Urgent), (replay, Work::Urgent), (|| maintenance::step_of(STEP), Work::Housekeeping)];
+
+fn fire_timers() -> Duration {
     // `COMMIT PREPARED` wakes no worker. Ask before the work, so that a commit in between is not missed.
     let longest = if worker::has_prepared_transactions() { IDLE } else { schedule::LONGEST };
-    let maintenance = maintenance::step().min(longest);
-    let replays = plan::run_due_plan(None).wait_ms.map(|ms| Duration::from_millis(ms.max(0) as u64));
-    replays.map_or(maintenance, |wait| wait.min(maintenance))
+    timer::fire(None).min(longest)
+}
+
+fn replay() -> Duration {
+    plan::run_due_plan(None).wait_ms.map_or(schedule::LONGEST, |ms| Duration::from_millis(ms.max(0) as u64))
 }

@@ -21,6 +21,8 @@ static ZSTD_LEVEL: Number = Number::new(1);
 static MIN_COMPRESS_BYTES: Number = Number::new(512);
 static MAX_PAYLOAD_BYTES: Number = Number::new(64 << 20);
 static PROCESSED_MESSAGE_DAYS: Number = Number::new(30);
+static TRACE_DAYS: Number = Number::new(0);
+static AUDIT_LOG_DAYS: Number = Number::new(0);
 static BACKGROUND_WORKER: Switch = Switch::new(true);
 static AUTOMATIC_MAINTENANCE: Switch = Switch::new(true);
 static FIRE_TIMERS: Switch = Switch::new(true);
@@ -162,6 +164,24 @@ pub fn declare() {
         ChangeableBy::Superuser,
         0,
     );
+    number(
+        &TRACE_DAYS,
+        c"queen.trace_days",
+        c"How long traces and the notes of jobs are kept, in days. 0 means for ever.",
+        c"Set it for the database, so that housekeeping sees it.",
+        (0, 36_500),
+        ChangeableBy::Superuser,
+        0,
+    );
+    number(
+        &AUDIT_LOG_DAYS,
+        c"queen.audit_log_days",
+        c"How long the audit log keeps routine entries, such as those of cancelled messages, in days. 0 means for ever.",
+        c"Approvals, replays and discards always stay. Set it for the database, so that housekeeping sees it.",
+        (0, 36_500),
+        ChangeableBy::Superuser,
+        0,
+    );
     switch(
         &EARLY_LOCK_RELEASE,
         c"queen.early_lock_release",
@@ -234,6 +254,14 @@ pub fn timer_horizon_days() -> i32 {
 /// Returns for how many days `queen.process_once` remembers that a consumer has processed a message.
 pub fn processed_message_days() -> i32 {
     PROCESSED_MESSAGE_DAYS.get().max(1)
+}
+
+pub fn trace_days() -> i32 {
+    TRACE_DAYS.get()
+}
+
+pub fn audit_log_days() -> i32 {
+    AUDIT_LOG_DAYS.get()
 }
 
 /// Returns whether PostgreSQL has reset the setting `name` because the session had no right to set it.

@@ -17,6 +17,11 @@ series(name, labels, value) AS MATERIALIZED (
      UNION ALL
     SELECT 'queen_lost_hints_total', '[]', lost_hints FROM queen.maintenance
      UNION ALL
+    SELECT 'queen_retention_behind_seconds', '[]', extract(epoch FROM behind) FROM queen.maintenance
+     UNION ALL
+    SELECT 'queen_retention_held_messages', json_build_array(json_build_array('queue', h.queue), json_build_array('group', h."group")), h.messages
+      FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, messages bigint)
+     UNION ALL
     SELECT 'queen_timers_pending', '[]', count(*) FROM queen.timers
      UNION ALL
     SELECT 'queen_timers_overdue', '[]', count(*) + (SELECT count(*) FROM queen.schedules WHERE next_run_at < now() - interval '10 s')
@@ -74,6 +79,8 @@ SELECT json_agg(json_build_object(
        ('queen_dlq_depth', 'Pending and approved dead letters.'),
        ('queen_maintenance_age_seconds', 'Time since retention and housekeeping last ran.'),
        ('queen_lost_hints_total', 'Lost delivery hints that housekeeping has replaced.'),
+       ('queen_retention_behind_seconds', 'For how long the current round of retention has been due.'),
+       ('queen_retention_held_messages', 'Messages beyond completedRetentionSeconds that stay because of a group.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
        ('queen_timers_overdue', 'Scheduled messages and runs of schedules that are more than 10 seconds late.'),
        ('queen_database_bytes', 'Size of the broker''s tables and indexes.'),

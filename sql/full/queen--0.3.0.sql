@@ -195,7 +195,7 @@ COMMENT ON COLUMN queen.message.headers IS 'The headers from the producer, or NU
 COMMENT ON COLUMN queen.message.trace_id IS 'The trace id from the producer, or NULL.';
 COMMENT ON COLUMN queen.message.producer IS 'Name of the producer, if it was authenticated, or NULL.';
 COMMENT ON COLUMN queen.message.created_at IS 'When the message was stored. Messages that were stored together have the same time.';
-COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop without lease_each. NULL with auto_ack.';
+COMMENT ON COLUMN queen.message.lease_id IS 'Id of the lease, the same for all messages of one pop, but not of pop_each. NULL with auto_ack.';
 COMMENT ON COLUMN queen.message.consumer_group IS 'The consumer group that received the message. __QUEUE_MODE__ is the group of consumers that name none.';
 COMMENT ON COLUMN queen.message.delivery_attempt IS 'How often the first message of the batch has been delivered to the group, including this time.';
 COMMENT ON COLUMN queen.message.failures IS 'How often consumers of the group have reported that the message failed.';
@@ -671,7 +671,7 @@ CREATE TABLE queen.segment (
 ALTER TABLE queen.segment ALTER COLUMN data SET STORAGE EXTERNAL;
 
 -- The highest offset that retention has removed from a partition. If a partition has several rows, the highest offset
--- is valid. A partition without a row has lost no messages.
+-- is valid. A partition without a row has lost no messages. The pid -qid stands for all removed partitions of a queue.
 CREATE TABLE queen.trimmed (
     pid  bigint NOT NULL,
     upto bigint NOT NULL
@@ -728,7 +728,8 @@ ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
     autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 1000000);
 ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
 
--- When a consumer first waited for a group that does not exist yet. The oldest row of a group is valid.
+-- When a consumer first waited for a group that does not exist yet: the oldest row of the group. The newest
+-- says when one last did, to the hour.
 CREATE TABLE queen.first_wait (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -952,8 +953,8 @@ CREATE TRIGGER dlq_tally_delete AFTER DELETE ON queen.dead_letter_record
     REFERENCING OLD TABLE AS before
     FOR EACH STATEMENT EXECUTE FUNCTION queen.dlq_tally_change();
 
--- The audit log of actions on dead letters and consumer groups. A trigger refuses to change or delete its rows
--- (dlq_event_refuse.sql).
+-- The audit log of actions on dead letters and consumer groups. A trigger refuses to change its rows, or to delete any
+-- but expired ones (dlq_event_refuse.sql).
 CREATE TABLE queen.dlq_event (
     seq            bigint GENERATED ALWAYS AS IDENTITY CONSTRAINT dlq_event_pkey PRIMARY KEY,
     at             timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),
@@ -1123,7 +1124,12 @@ CREATE TABLE queen.maintenance_progress (
     checked_pid bigint NOT NULL DEFAULT 0,
     lost_hints bigint NOT NULL DEFAULT 0,  -- how many it has replaced
     deleting   bigint NOT NULL DEFAULT 0,  -- the part of spent that expired rows have caused
-    has_left_some boolean NOT NULL DEFAULT false  -- whether the round must go through all queues again
+    has_left_some boolean NOT NULL DEFAULT false, -- whether the round must go through all queues again
+    tidied_parts integer NOT NULL DEFAULT 0,      -- how many kinds of unneeded rows the round has deleted
+    held_so_far text NOT NULL DEFAULT '[]',-- JSON: what groups keep retention from deleting, in the current round
+    held       text NOT NULL DEFAULT '[]', -- and in the last one
+    audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
+    audit_seq  bigint NOT NULL DEFAULT 0   -- up to here, the audit log has only entries that stay for ever
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -1201,6 +1207,14 @@ CREATE TABLE queen.restored_table (
 ) USING heap;
 ALTER TABLE queen.restored_table REPLICA IDENTITY FULL;
 
+-- Room that queen gives up when the disk is full (src/pg/reserve.rs). Its rows mean nothing, and a dump does not contain them.
+CREATE TABLE queen.reserve (
+    filler text NOT NULL
+) USING heap WITH (autovacuum_enabled = off, vacuum_truncate = off, fillfactor = 10);
+ALTER TABLE queen.reserve REPLICA IDENTITY FULL;
+-- With this fillfactor, each row takes a page.
+INSERT INTO queen.reserve SELECT pg_catalog.repeat('.', 500) FROM pg_catalog.generate_series(1, 256);
+
 -- Turn off truncation by vacuum, because it takes a lock that blocks pushes and pops. Start autovacuum after a fixed
 -- number of dead rows instead of a share of the table, because rows are inserted and deleted all the time.
 ALTER TABLE queen.segment SET (vacuum_truncate = off, toast.vacuum_truncate = off,
@@ -1251,8 +1265,7 @@ ALTER TABLE queen.dlq_tally REPLICA IDENTITY FULL;
 ALTER TABLE queen.dlq_tally_filed REPLICA IDENTITY FULL;
 ALTER TABLE queen.trace_name REPLICA IDENTITY FULL;
 
--- Allocate the first page of these tables now, so that maintain() and drop_queue() can insert a row even if the disk is
--- full.
+-- Allocate the first page of these tables now, which saves some of the reserve on a full disk.
 INSERT INTO queen.trimmed VALUES (0, 0);
 DELETE FROM queen.trimmed;
 INSERT INTO queen.dlq_event (seq, tenant, actor, action, dlq_id, plan_id, queue, consumer_group, detail) OVERRIDING SYSTEM VALUE
@@ -1660,7 +1673,8 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
---        and other changes of the tenant's schedules wait.
+--        and other changes of it wait. Changes of other schedules wait for 0.1 s at most. So transactions that take
+--        longer must change several schedules in the same order, like rows.
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,
@@ -1752,7 +1766,7 @@ REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 -- Errors: QN001 (invalid name).
 -- Example: SELECT queen.unschedule('reports', 'nightly');
 -- Tables: queen.timer (updated); queen.dlq_event (written).
--- Locks: Until the transaction ends, the schedule does not run, and other changes of the tenant's schedules wait.
+-- Locks: Until the transaction ends, the schedule does not run, and other changes of it wait.
 CREATE FUNCTION queen.unschedule(queue text, name text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -2004,9 +2018,9 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
 -- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
--- All messages of a call share one lease, unless lease_each is set. Those that are not acknowledged when it expires are delivered again, with a
--- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
--- ends its batch before a transaction id that the batch already has in that partition.
+-- All messages of a call share one lease (see queen.pop_each). Those that are not acknowledged when it expires are
+-- delivered again, with a higher delivery_attempt, but never while the transaction of the pop is open. A call returns at
+-- most about 64 MiB, and ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
 -- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
@@ -2030,6 +2044,8 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- completed or becomes a dead letter, the older ones are skipped; until then the views count them. After a failure, the
 -- group gets whichever message is the newest by then. Completing an older message settles it and those before it, and
 -- keeps the lease.
+-- A newer message begins without failures. A replayed dead letter hides no message: the group gets the newest one first, and
+-- the older, replayed one after it. A later push replaces a replay that still waits, like any other message.
 --
 -- Arguments:
 --   queue              Queue name: 1 to 255 characters, not blank, no control characters.
@@ -2050,9 +2066,6 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 --   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
 --                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
---   lease_each         If true, each message gets a lease of its own, as from single pops. Then several connections can
---                      acknowledge the messages at the same time. Commit the pop before they do. An ordered partition gives
---                      one message unless auto_ack is set, and max_partitions does not apply.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
@@ -2076,19 +2089,60 @@ CREATE FUNCTION queen.pop(
     subscription_mode text DEFAULT NULL,
     subscription_from text DEFAULT NULL,
     jsonb_payload boolean DEFAULT true,
-    conflation boolean DEFAULT NULL,
-    lease_each boolean DEFAULT false
+    conflation boolean DEFAULT NULL
 )
     RETURNS SETOF queen.message
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_pop';
 
-COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) IS
+COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
 'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
 A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT * FROM queen.pop(''orders'', ''billing'', batch => 10, subscription_mode => ''all'');';
-REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
+
+-- functions/consume/pop_each.sql
+
+-- Like pop, but gives each message a lease of its own.
+--
+-- Several connections can then acknowledge the messages at the same time, each in its own transaction. Commit the pop before
+-- they do. The call does what `batch` single pops would, so an ordered partition gives one message.
+--
+-- Arguments:
+--   queue              The same as in queen.pop.
+--   consumer_group     The same as in queen.pop.
+--   batch              Return at most this many messages.
+--   partition          The same as in queen.pop.
+--   lease_seconds      The same as in queen.pop.
+--   subscription_mode  The same as in queen.pop.
+--   subscription_from  The same as in queen.pop.
+--   jsonb_payload      The same as in queen.pop.
+--   conflation         The same as in queen.pop.
+-- Result: The messages. No rows if no message can be delivered now.
+-- Errors: Those of pop.
+-- Example: SELECT lease_id, payload FROM queen.pop_each('emails', batch => 10);
+-- Tables: Those of pop.
+-- Locks: Those of pop.
+CREATE FUNCTION queen.pop_each(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    partition text DEFAULT NULL,
+    lease_seconds int DEFAULT NULL,
+    subscription_mode text DEFAULT NULL,
+    subscription_from text DEFAULT NULL,
+    jsonb_payload boolean DEFAULT true,
+    conflation boolean DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_each';
+
+COMMENT ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) IS
+'Like pop, but gives each message a lease of its own.
+Example: SELECT lease_id, payload FROM queen.pop_each(''emails'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) FROM PUBLIC;
 
 -- functions/consume/pop_matching.sql
 
@@ -2883,9 +2937,13 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --
 -- The kinds of problems under attention are:
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
--- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
+--   is a template.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
+-- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
+--   not settled them or an earlier one. Also partition and offset of such a message.
+-- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - invalid_keys: the encryption keys cannot be used; text has the cause.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook.
@@ -2914,7 +2972,7 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- Result: {"at", "totals", "attention", "groups", "more"}.
 --         - totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are
 --           those of the slowest consumer group in each partition. stored and settled count all messages since the
---           partitions were created, so the differences between two calls are the messages that were pushed and
+--           queues were created, so the differences between two calls are the messages that were pushed and
 --           processed in between.
 --         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
 --           each kind, but up to 50 plans.
@@ -2999,13 +3057,27 @@ BEGIN
          UNION ALL
         SELECT 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
          UNION ALL
-        SELECT 6, m.due_at, json_build_object(
-                   'kind', 'retention_behind', 'since', m.due_at,
+        SELECT 6, m.next_at, json_build_object(
+                   'kind', 'retention_behind', 'since', m.next_at,
                    'text', 'Retention is more than 5 minutes behind, so expired messages take up disk space. If your scheduler '
                            'calls queen.run_maintenance, call it more often, or with a larger max_ms.')
-          FROM queen.maintenance_progress m
-         WHERE m.spent > 0 AND m.due_at < now - interval '5 minutes'
-           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
+          FROM queen.maintenance m WHERE m.behind > interval '5 minutes'
+         UNION ALL
+        (SELECT 6, NULL::timestamptz, json_build_object(
+                    'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
+                    'partition', h.partition, 'offset', h."offset",
+                    'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
+                                   'partition %s. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it.',
+                                   h.messages, h.queue, h."group", h."offset", h.partition))
+           FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
+          WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        (SELECT 10, min(w.at), json_build_object(
+                    'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
+                    'text', format('A consumer has waited for group %s of queue %s, which has never popped. If the name was a '
+                                   'mistake, call queen.drop_consumer_group.', w.consumer_group, w.queue))
+           FROM queen.first_wait w WHERE w.tenant = me
+          GROUP BY w.queue, w.consumer_group HAVING max(w.at) < now - interval '25 hours' ORDER BY min(w.at) LIMIT 10)
          UNION ALL
         SELECT 10, NULL::timestamptz, json_build_object(
                    'kind', 'lost_hints', 'count', m.lost_hints,
@@ -3243,7 +3315,8 @@ REVOKE ALL ON FUNCTION queen.drop_consumer_group(text, text, boolean) FROM PUBLI
 -- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
 -- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
 --        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
---        wait for the call.
+--        wait for the call. If it has to wait, it lets go after half of deadlock_timeout and begins again, so that they do not
+--        fail. After 30 seconds of that, it waits longer each time.
 CREATE FUNCTION queen.drop_queue(queue text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -3757,7 +3830,7 @@ REVOKE ALL ON FUNCTION queen.dlq_discard(uuid[], text, text, jsonb, boolean) FRO
 --
 -- The log has every replay, repair, discard and deletion of dead letters, every pause, seek and drop of a group,
 -- dropped queues, cancelled messages, and changes of options for dead letters or retention. No role can change or
--- delete an entry. For the actions, see docs/guides/dead-letters.md#the-audit-log.
+-- delete an entry, but routine ones can expire. For the actions, see docs/guides/dead-letters.md#the-audit-log.
 --
 -- Arguments:
 --   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned
@@ -4511,13 +4584,15 @@ REVOKE ALL ON FUNCTION queen.dlq_pause_plan(uuid) FROM PUBLIC;
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "otherGroups", "sample"}.
+--         "digest", "expiresAt", "repairHash", "otherGroups", "conflatingGroups", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
 --         - repairHash: the SHA-256 of repair in hex, or null.
 --         - otherGroups: {"count", "sample"}, the groups that also get messages of the plan, even if they have processed
 --           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
+--         - conflatingGroups: in the same form, the groups with conflation that get messages of the plan. Each gets the
+--           newest message of the partition first, if it has not yet, and the older, replayed one after it.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
@@ -4689,7 +4764,7 @@ BEGIN
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'sample', sample) || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || coalesce(late, '{}');
 END
 $$;
 
@@ -5033,8 +5108,7 @@ REVOKE ALL ON PROCEDURE queen.run_replays(int, boolean, jsonb) FROM PUBLIC;
 
 -- Deletes trace events that are older than the interval. Returns their number.
 --
--- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
--- example from cron.
+-- Trace events outlive their messages and their queue. Housekeeping deletes them only if queen.trace_days is set.
 --
 -- Arguments:
 --   older_than  Minimum age of the trace events that are deleted.
@@ -5056,7 +5130,8 @@ REVOKE ALL ON FUNCTION queen.delete_traces(interval) FROM PUBLIC;
 
 -- Records a trace event about a message, for example a processing step. Returns the id of the event.
 --
--- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces deletes
+-- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces or
+-- queen.trace_days deletes
 -- it. The call does not check that the message exists.
 --
 -- Arguments:
@@ -5314,7 +5389,7 @@ BEGIN
     -- xtask fills in the tasks from sql/chapters.list.
     WITH task(n, title, names) AS (VALUES
         (1, 'Push messages', 'push push_many push_items push_batch flush transaction cancel timers timer cancel_timer job_state schedule schedules unschedule run_schedule run_timers'),
-        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases process_once report_worker'),
+        (2, 'Consume messages', 'pop pop_matching next wait wait_any ack_lease ack ack_batch nack release renew_lease renew_leases pop_each process_once report_worker'),
         (3, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at rate'),
         (4, 'Change queues and consumer groups', 'configure seek seek_preview pause_group resume_group set_subscription declare_jobs drop_consumer_group drop_queue run_now'),
         (5, 'Handle dead letters', 'dlq dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor dlq_ancestry dlq_export'),
@@ -5393,7 +5468,8 @@ REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 -- Example: SELECT queen.maintain();
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
--- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open.
+-- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open. Only a partition
+--        whose retry pause the call has ended stays locked for its group.
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000
@@ -5440,7 +5516,8 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 -- It does only the work that is due. Background workers and the sidecar do the same, so call it in a loop only if
 -- neither runs. All callers share one schedule: they process all queues and tenants every 30 seconds, or less often if
 -- the search takes longer than 1.5 seconds. A round goes on until it has deleted all expired messages. It does nothing
--- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes partitions without messages.
+-- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes empty partitions that nothing needs
+-- (docs/guides/operate.md#housekeeping).
 --
 -- Arguments:
 --   max_ms  Return after this many milliseconds, or earlier if there is no more work.
@@ -5449,7 +5526,7 @@ REVOKE ALL ON FUNCTION queen.oldest_transaction() FROM PUBLIC;
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
 -- Example: CALL queen.run_maintenance();
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
--- Locks: A push to a partition without messages may wait for the current step, which takes at most about 300 ms.
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 250 ms.
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_maintenance';
@@ -6849,12 +6926,12 @@ REVOKE ALL ON FUNCTION queen.depth(bigint, bigint) FROM PUBLIC;
 
 -- functions/internal/dlq_event_refuse.sql
 
--- Part of the table dlq_event: refuses to change or delete entries of the audit log.
+-- Part of the table dlq_event: refuses to change entries of the audit log, or to delete any but expired ones.
 --
 -- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
--- Only a superuser can drop the trigger.
+-- Only a superuser can drop the trigger. With queen.audit_log_days, the trigger in may_expire.sql decides about each row.
 --
--- Errors: The function always raises 42501.
+-- Errors: 42501.
 -- Example: DELETE FROM queen.dlq_event;  -- is refused
 -- Tables: None.
 -- Locks: None.
@@ -6862,14 +6939,14 @@ CREATE FUNCTION queen.dlq_event_refuse()
     RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
-    AS $$
-BEGIN
+    AS $$BEGIN IF (TG_OP, TG_LEVEL) = ('DELETE', 'STATEMENT') AND current_setting('queen.audit_log_days', true) <> '0'
+                  AND current_setting('session_replication_role') <> 'replica' THEN RETURN NULL; END IF;
     RAISE EXCEPTION 'the audit log of dead letters is append-only' USING ERRCODE = 'insufficient_privilege';
 END
 $$;
 
 COMMENT ON FUNCTION queen.dlq_event_refuse() IS
-'Part of the table dlq_event: refuses to change or delete entries of the audit log.
+'Part of the table dlq_event: refuses to change entries of the audit log, or to delete any but expired ones.
 Example: DELETE FROM queen.dlq_event;  -- is refused';
 REVOKE ALL ON FUNCTION queen.dlq_event_refuse() FROM PUBLIC;
 
@@ -7261,6 +7338,39 @@ COMMENT ON FUNCTION queen.locate_message(text, uuid) IS
 'Part of job: finds a stored message by its id.
 Example: SELECT * FROM queen.locate_message(''orders'', gen_random_uuid());';
 REVOKE ALL ON FUNCTION queen.locate_message(text, uuid) FROM PUBLIC;
+
+-- functions/internal/may_expire.sql
+
+-- Part of the table dlq_event: returns whether queen.audit_log_days applies to an entry of the audit log.
+--
+-- Whatever was decided about dead letters stays for ever, and so do the changes of that setting.
+--
+-- Arguments:
+--   action  The column action of the entry.
+--   detail  Its column detail.
+-- Example: SELECT count(*) FROM queen.dlq_event WHERE queen.may_expire(action, detail);
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.may_expire(action text, detail jsonb)
+    RETURNS boolean
+    LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT $1 IN ('message_cancelled', 'message_run_now', 'schedule_run', 'schedule_removed', 'group_dropped',
+                  'group_repositioned', 'subscription_changed', 'queue_configured')
+        OR $1 = 'queue_dropped' AND $2 @> '{"records": 0}'
+$$;
+
+COMMENT ON FUNCTION queen.may_expire(text, jsonb) IS
+'Part of the table dlq_event: returns whether queen.audit_log_days applies to an entry of the audit log.
+Example: SELECT count(*) FROM queen.dlq_event WHERE queen.may_expire(action, detail);';
+REVOKE ALL ON FUNCTION queen.may_expire(text, jsonb) FROM PUBLIC;
+
+CREATE TRIGGER dlq_event_expired_only BEFORE DELETE ON queen.dlq_event FOR EACH ROW
+    WHEN (current_setting('queen.audit_log_days', true) <> '0' AND NOT (
+          queen.may_expire(OLD.action, OLD.detail)
+          AND OLD.at < now() - make_interval(hours => 24 * current_setting('queen.audit_log_days', true)::int)))
+    EXECUTE FUNCTION queen.dlq_event_refuse();
 
 -- functions/internal/next_timers.sql
 
@@ -7704,6 +7814,9 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
                (p.settled >= i.at_offset
+                -- Housekeeping removes the partition only when it is empty, and the plan has ended.
+                OR NOT EXISTS (SELECT FROM queen.partition t WHERE t.partition_id = i.to_partition_id)
+                   AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)
                 -- A parallel partition settles its messages in any order.
                 OR p.is_parallel AND p.passed >= i.at_offset AND (p.unconfirmed @> i.at_offset) IS NOT TRUE
                    AND NOT EXISTS (SELECT FROM queen.delivery d
@@ -7729,6 +7842,35 @@ COMMENT ON FUNCTION queen.replay_canary(uuid, int) IS
 'Part of other functions: returns the outcomes of the first messages of a replay plan.
 Example: SELECT queen.replay_canary(plan_id, canary) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_canary(uuid, int) FROM PUBLIC;
+
+-- functions/internal/replay_conflating_groups.sql
+
+-- Part of dlq_plan: returns the conflating groups that get a message of a replay plan.
+--
+-- Arguments:
+--   of_tenant  Tenant of the plan.
+--   sources    The column sources of the plan.
+--   to_queue   Destination queue of the plan, or NULL.
+-- Result: As in queen.replay_other_groups.
+-- Example: SELECT queen.replay_conflating_groups(tenant, sources, to_queue) FROM queen.replay_plan;
+-- Tables: queen.queue, queen.subscription (read).
+-- Locks: None.
+CREATE FUNCTION queen.replay_conflating_groups(of_tenant uuid, sources jsonb, to_queue text)
+    RETURNS jsonb
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+    SELECT jsonb_build_object('count', count(*), 'sample', coalesce(
+               jsonb_agg(jsonb_build_object('queue', c.queue, 'consumerGroup', c.name) ORDER BY c.n) FILTER (WHERE c.n <= 20), '[]'))
+      FROM (SELECT q.name AS queue, s.name, row_number() OVER (ORDER BY q.name, s.name) AS n
+              FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid AND s.conflation
+             WHERE q.tenant = $1 AND q.name IN (SELECT coalesce($3, f.queue) FROM jsonb_to_recordset($2) f (queue text))) c
+$$;
+
+COMMENT ON FUNCTION queen.replay_conflating_groups(uuid, jsonb, text) IS
+'Part of dlq_plan: returns the conflating groups that get a message of a replay plan.
+Example: SELECT queen.replay_conflating_groups(tenant, sources, to_queue) FROM queen.replay_plan;';
+REVOKE ALL ON FUNCTION queen.replay_conflating_groups(uuid, jsonb, text) FROM PUBLIC;
 
 -- functions/internal/replay_destination.sql
 
@@ -8546,7 +8688,16 @@ COMMENT ON COLUMN queen.workers.last_seen_at IS 'When it last reported.';
 COMMENT ON COLUMN queen.workers.state IS 'alive; silent, if it has not reported for 30 seconds; or stopped, if it has said so.';
 
 CREATE VIEW queen.maintenance WITH (security_barrier) AS
-SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints
+SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at AS next_at, m.lost_hints,
+       CASE WHEN m.spent > 0 AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
+            THEN greatest(clock_timestamp() - m.due_at, '0') ELSE '0' END AS behind,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partition', p.name, 'offset', h."offset",
+                                                     'messages', h.messages) ORDER BY h.messages DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(gid bigint, pid bigint, "offset" bigint, messages bigint)
+          JOIN queen.subscription s ON s.gid = h.gid
+          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
+          JOIN queen.partition p ON p.pid = h.pid
+         WHERE current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -8555,6 +8706,8 @@ COMMENT ON COLUMN queen.maintenance.ended_at IS 'When the last round over all qu
 COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, without pauses between its steps.';
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
+COMMENT ON COLUMN queen.maintenance.behind IS 'For how long the current round has been due. 0 between rounds.';
+COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
 
 -- 90-revoke-default-rights.sql
 
@@ -8618,7 +8771,8 @@ GRANT EXECUTE ON FUNCTION queen.ack_batch(json, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
-GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;

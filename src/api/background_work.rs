@@ -33,6 +33,11 @@ pub fn background_problems(call: &Call, _: NoArguments) -> Result<Datum> {
                        sidecar, housekeeping and replays do not run. Raise the setting, and restart PostgreSQL.";
         rows.put(&[Value::Text("no_worker_slot"), Value::Text(problem)]);
     }
+    if settings::background_worker() && schedule::has_launcher() && !schedule::serves_this_database() {
+        let problem = "This database gets no background worker, because it is a template, or the server has over 1,024 \
+                       databases. Without a sidecar, housekeeping and replays do not run.";
+        rows.put(&[Value::Text("no_worker_slot"), Value::Text(problem)]);
+    }
     rows.done()
 }
 

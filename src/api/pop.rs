@@ -59,8 +59,10 @@ arguments! {
 }
 
 arguments! {
-    pub struct LeaseOptions {
-        lease_each: Option<bool>,
+    pub struct EachOptions<'a> {
+        lease_seconds: Option<i32>,
+        subscription_mode: Option<&'a str>,
+        subscription_from: Option<&'a str>,
     }
 }
 
@@ -71,26 +73,40 @@ arguments! {
     }
 }
 
-pub fn pop(
+pub fn pop(call: &Call, (target, options, output): (PopTarget<'_>, PopOptions<'_>, RowOptions)) -> Result<Datum> {
+    repeat_pop(call, 1, &target, &options, &output)
+}
+
+pub fn pop_each(
     call: &Call,
-    (mut target, options, (output, leases)): (PopTarget<'_>, PopOptions<'_>, (RowOptions, LeaseOptions)),
+    (mut target, options, output): (PopTarget<'_>, EachOptions<'_>, RowOptions),
+) -> Result<Datum> {
+    let EachOptions { lease_seconds, subscription_mode, subscription_from } = options;
+    let options =
+        PopOptions { max_partitions: None, lease_seconds, auto_ack: None, subscription_mode, subscription_from };
+    repeat_pop(call, arguments::at_least_one(target.batch.replace(1), "batch", 1)?, &target, &options, &output)
+}
+
+/// Pops up to `pops` times, and returns all rows.
+fn repeat_pop(
+    call: &Call,
+    pops: i32,
+    target: &PopTarget<'_>,
+    options: &PopOptions<'_>,
+    output: &RowOptions,
 ) -> Result<Datum> {
     let (tables, caller, mut rows) = (Tables::default(), StatementSnapshot::of_caller(), call.rows());
-    let pops = match leases.lease_each {
-        Some(true) => arguments::at_least_one(target.batch.replace(1), "batch", 1)?,
-        _ => 1,
-    };
     let mut bytes = 0;
     for n in 0..pops {
-        let request = request(target.batch, &options, None, caller)?;
-        let search = pop_queue(&tables, &target, &options, output.conflation, request, Interface::Sql)?;
+        let request = request(target.batch, options, None, caller)?;
+        let search = pop_queue(&tables, target, options, output.conflation, request, Interface::Sql)?;
         if search.found.is_empty() {
             if n == 0 && target.partition.is_none() {
                 pop_notices::explain_no_messages(&tables, &search, settings::tenant()?, target.queue)?;
             }
             break;
         }
-        bytes += put_rows(&mut rows, &search.found, &output)?;
+        bytes += put_rows(&mut rows, &search.found, output)?;
         if bytes >= POP_BYTES {
             break;
         }

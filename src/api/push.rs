@@ -233,15 +233,23 @@ pub fn push_items(call: &Call, args: PushItemsArguments<'_>) -> Result<Datum> {
         timers.push((due, options.timer_key));
     }
     check_new_queues(&tables, &pushes)?;
-    let mut rows = call.rows();
+    let (mut rows, mut unkeyed) = (call.rows(), timer::Unkeyed::default());
     for (n, (push, (due, timer_key))) in pushes.into_iter().zip(timers).enumerate() {
         let (queue, transaction_id) = (push.queue.clone(), push.transaction_id.clone());
-        let Accepted { message_id, original, status } =
-            accept(&tables, push, due, timer_key.as_deref()).map_err(|e| in_item(n, e))?;
+        let accepted = match due {
+            Some(time) if timer_key.is_none() && transaction_id.is_none() => {
+                report_missing_workers();
+                let scheduled = |message_id| Accepted { message_id, original: None, status: "scheduled" };
+                unkeyed.add(&tables, push, time).map(scheduled)
+            }
+            _ => accept(&tables, push, due, timer_key.as_deref()),
+        };
+        let Accepted { message_id, original, status } = accepted.map_err(|e| in_item(n, e))?;
         let mut buffer = [0; 36];
         let transaction_id = transaction_id.as_deref().unwrap_or_else(|| id::write(message_id, &mut buffer));
         rows.put(&columns(n, message_id, transaction_id, &queue, original, status));
     }
+    unkeyed.write();
     rows.done()
 }
 

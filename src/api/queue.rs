@@ -103,7 +103,7 @@ arguments! {
 
 pub fn drop_queue(call: &Call, args: DropQueueArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
-    Ok(call.value(Value::Bool(drop_queue_by_name(&Tables::default(), settings::tenant()?, args.queue)?)))
+    Ok(call.value(Value::Bool(drop_queue_by_name(settings::tenant()?, args.queue)?)))
 }
 
 /// Returns the session's tenant, whose rows the SQL views of queen show. Queen's views call this function instead of

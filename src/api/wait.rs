@@ -10,6 +10,7 @@ use crate::pg::{clock, procedure};
 use crate::settings;
 use pgrx::pg_sys::Datum;
 use queen_core::{limits, names};
+use std::cell::Cell;
 
 arguments! {
     pub struct WaitArguments<'a> {
@@ -63,7 +64,12 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     let group = arguments::group(group)?.to_owned();
     let end = end_after(timeout_ms)?;
     let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0 };
-    let ready = procedure::with_commits(|commits| wait.until_ready(commits, &[]))?;
+    thread_local! {
+        /// The queue of the last wait. Knowing it saves one of the two checks before the sleep.
+        static LAST_QID: Cell<Option<i64>> = const { Cell::new(None) };
+    }
+    let ready = procedure::with_commits(|commits| wait.until_ready(commits, LAST_QID.get().as_slice()))?;
+    LAST_QID.set(ready.first().map(|queue| queue.qid).or(LAST_QID.get()).filter(|_| wait.queues.len() == 1));
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 

@@ -21,3 +21,9 @@ pub fn to_unix(micros: i64) -> u64 {
 pub fn from_unix(micros: u64) -> i64 {
     i64::try_from(micros).unwrap_or(i64::MAX).saturating_sub(EPOCH_SHIFT)
 }
+
+/// Returns the time that SQL's `now()` has.
+pub fn transaction_start() -> i64 {
+    // SAFETY: the function only reads a global variable of this process.
+    unsafe { pgrx::pg_sys::GetCurrentTransactionStartTimestamp() }
+}

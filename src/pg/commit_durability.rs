@@ -44,11 +44,13 @@ pub(super) fn waits_for_standby() -> bool {
 /// Makes the commit wait for the disk and the standby. PostgreSQL does that only for a transaction that has an id, and
 /// has written to the WAL.
 pub(super) fn force_commit_record() {
-    // SAFETY: the transaction is running and may write. An empty record of this kind changes nothing when it is replayed.
+    // SAFETY: the transaction is running and may write. A record of this kind changes nothing when it is replayed.
     unsafe {
         pg_sys::GetTopTransactionId();
         if pg_sys::XactLastRecEnd == 0 {
             pg_sys::XLogBeginInsert();
+            // A record must have some content.
+            pg_sys::XLogRegisterData(c"queen".as_ptr() as _, 5);
             pg_sys::XLogInsert(pg_sys::RmgrIds::RM_XLOG_ID as u8, pg_sys::XLOG_NOOP as u8);
         }
     }

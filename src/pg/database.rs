@@ -9,3 +9,17 @@ pub fn current() -> Oid {
     // SAFETY: `MyDatabaseId` is a global variable of this process, which has only one thread.
     unsafe { pg_sys::MyDatabaseId }
 }
+
+/// Returns whether the current database has `IS_TEMPLATE`. Needs a transaction.
+pub fn is_template() -> bool {
+    // SAFETY: the row is read before it is released.
+    unsafe {
+        let tuple = pg_sys::SearchSysCache1(pg_sys::SysCacheIdentifier::DATABASEOID as i32, current().into());
+        if tuple.is_null() {
+            return false;
+        }
+        let is_template = (*pg_sys::GETSTRUCT(tuple).cast::<pg_sys::FormData_pg_database>()).datistemplate;
+        pg_sys::ReleaseSysCache(tuple);
+        is_template
+    }
+}

@@ -4,7 +4,7 @@
 
 use crate::pg::{clock, database};
 use pgrx::pg_sys;
-use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed, Ordering::SeqCst};
 
 const SLOT_BITS: u32 = 14;
 
@@ -33,8 +33,19 @@ fn slot(gid: i64) -> Option<&'static AtomicI64> {
 /// finds the hint, or reads another time later.
 pub fn set(gid: i64) {
     if let Some(slot) = slot(gid) {
-        slot.store(clock::now(), SeqCst);
+        let now = clock::now();
+        _ = EXPECTED.compare_exchange(slot.swap(now, SeqCst), now, Relaxed, Relaxed);
     }
+}
+
+/// What the slot of [`watch`] holds unless another backend has changed it.
+static EXPECTED: AtomicI64 = AtomicI64::new(0);
+
+/// Runs `work`, and returns whether another backend has written a hint for the group meanwhile.
+pub fn watch<E>(gid: i64, work: impl FnOnce() -> Result<(), E>) -> Result<bool, E> {
+    let Some(slot) = slot(gid) else { return work().map(|()| false) };
+    EXPECTED.store(slot.load(SeqCst), Relaxed);
+    work().map(|()| slot.load(SeqCst) != EXPECTED.load(Relaxed))
 }
 
 /// Returns `None` without shared memory, and on a standby, where hints arrive with the WAL.

@@ -30,6 +30,8 @@ struct Entry {
     database: AtomicU32,
     /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
     due_at: AtomicI64,
+    /// The same time without housekeeping, for which nobody waits.
+    urgent_at: AtomicI64,
     /// 1 + the index of the database's latest worker in PostgreSQL's array of processes, or 0 if no worker has run yet.
     worker: AtomicU32,
 }
@@ -41,6 +43,8 @@ struct Shared {
     launcher: AtomicU32,
     /// Whether the launcher has work, but cannot start any worker because all `max_worker_processes` are in use.
     lacks_worker_slot: AtomicBool,
+    /// Whether a database is due, but must wait until another one's worker has ended.
+    is_slot_wanted: AtomicBool,
     entries: [Entry; MAX_DATABASES],
 }
 
@@ -61,7 +65,14 @@ pub(super) unsafe fn attach(area: *mut u8) {
     // SAFETY: zeroed memory is a valid `Shared` struct, and this function runs once, before other processes exist.
     unsafe { SHARED = area.cast() }
     for entry in shared().iter().flat_map(|s| &s.entries) {
-        entry.due_at.store(NEVER, SeqCst);
+        entry.set(NEVER);
+    }
+}
+
+impl Entry {
+    fn set(&self, due_at: i64) {
+        self.urgent_at.store(NEVER, SeqCst);
+        self.due_at.store(due_at, SeqCst);
     }
 }
 
@@ -110,6 +121,30 @@ pub fn has_launcher() -> bool {
     shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
 }
 
+/// Returns whether the launcher starts workers in the current database. Needs a transaction.
+pub fn serves_this_database() -> bool {
+    has_launcher() && !database::is_template() && entry(database::current()).is_some()
+}
+
+/// Asks one of the workers in these databases to end soon, or takes that back if there are none.
+pub fn want_slot_of(databases: &[Oid]) {
+    let Some(s) = shared() else { return };
+    s.is_slot_wanted.store(!databases.is_empty(), SeqCst);
+    databases.iter().filter_map(|&database| entry(database)).for_each(|entry| wake(&entry.worker));
+}
+
+/// Returns whether the calling worker must end for another database. Only one worker gets that answer.
+pub fn gives_up_slot() -> bool {
+    shared().is_some_and(|s| s.is_slot_wanted.swap(false, SeqCst))
+}
+
+fn wake(process: &AtomicU32) {
+    // A background worker that changes the schedule must not set its own latch, or it would never sleep.
+    if let Some(slot) = (process.load(SeqCst) as usize).checked_sub(1).filter(|&slot| slot != my_slot()) {
+        set_latch(slot);
+    }
+}
+
 pub fn set_lacks_worker_slot(lacks: bool) {
     if let Some(s) = shared() {
         s.lacks_worker_slot.store(lacks, SeqCst);
@@ -123,20 +158,25 @@ pub fn lacks_worker_slot() -> bool {
 
 /// Schedules the database's next background worker to start within the given duration. If a database now needs its
 /// worker earlier than before, wakes the process that launches workers, and the database's running worker, if any.
-pub fn bring_forward(database: Oid, wait: Duration) {
-    bring_forward_to(database, clock::now() + micros(wait));
+pub fn bring_forward(database: Oid, wait: Duration, work: Work) {
+    bring_forward_to(database, clock::now() + micros(wait), work);
 }
 
-fn bring_forward_to(database: Oid, at: i64) {
-    if let (Some(s), Some(entry)) = (shared(), entry(database))
-        && entry.due_at.fetch_min(at, SeqCst) > at
-    {
-        for process in [&s.launcher, &entry.worker] {
-            // A background worker that changes the schedule must not set its own latch, or it would never sleep.
-            if let Some(slot) = (process.load(SeqCst) as usize).checked_sub(1).filter(|&slot| slot != my_slot()) {
-                set_latch(slot);
-            }
-        }
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Work {
+    /// Timers and replays.
+    Urgent,
+    Housekeeping,
+}
+
+fn bring_forward_to(database: Oid, at: i64, work: Work) {
+    let (Some(s), Some(entry)) = (shared(), entry(database)) else { return };
+    if work == Work::Urgent {
+        entry.urgent_at.fetch_min(at, SeqCst);
+    }
+    if entry.due_at.fetch_min(at, SeqCst) > at {
+        wake(&s.launcher);
+        wake(&entry.worker);
     }
 }
 
@@ -152,31 +192,30 @@ pub fn postpone_without_extension(database: Oid) {
 
 fn postpone_by(database: Oid, wait: Duration) {
     if let Some(entry) = entry(database) {
-        entry.due_at.store(clock::now() + micros(wait), SeqCst);
+        entry.set(clock::now() + micros(wait));
     }
 }
 
 /// Removes a dropped database from the schedule of background workers.
 pub fn forget(database: Oid) {
     if let Some(entry) = entry(database) {
-        entry.due_at.store(NEVER, SeqCst);
+        entry.set(NEVER);
         entry.database.store(0, SeqCst);
     }
 }
 
-/// Returns each known database and the time until it needs its next background worker, soonest first. The returned
-/// duration is zero for a database that needs a background worker now.
+/// Returns each known database and the time until it needs its next background worker, soonest first. Of those that are
+/// due now, timers and replays come before housekeeping that is less than [`LONGEST`] late.
 pub fn by_due_time() -> Vec<(Oid, Duration)> {
     let now = clock::now();
-    let mut all: Vec<(i64, u32)> = shared()
-        .iter()
-        .flat_map(|s| &s.entries)
-        .map(|e| (e.due_at.load(SeqCst), e.database.load(SeqCst)))
-        .filter(|&(_, database)| database != 0)
-        .collect();
+    let place = |entry: &Entry| {
+        let due_at = entry.due_at.load(SeqCst);
+        let rank = entry.urgent_at.load(SeqCst).min(due_at.saturating_add(micros(LONGEST)));
+        (due_at.max(now), rank, entry.database.load(SeqCst))
+    };
+    let mut all: Vec<_> = shared().iter().flat_map(|s| &s.entries).map(place).filter(|place| place.2 != 0).collect();
     all.sort_unstable();
-    let wait = |at: i64| Duration::from_micros(u64::try_from(at - now).unwrap_or(0));
-    all.into_iter().map(|(at, database)| (Oid::from(database), wait(at))).collect()
+    all.into_iter().map(|(at, _, database)| (Oid::from(database), Duration::from_micros((at - now) as u64))).collect()
 }
 
 /// After a commit, makes sure that a background worker starts in time for the work that the transaction has scheduled.
@@ -184,7 +223,9 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
 /// Each session adds its database to the schedule of background workers even if it has no work for them, because the
 /// extension may have just been installed.
 pub fn committed(due_at: Option<i64>) {
-    if due_at.is_some() || !IS_KNOWN.replace(true) {
-        bring_forward_to(database::current(), due_at.unwrap_or_else(|| clock::now() + micros(LONGEST)));
+    match due_at {
+        Some(at) => bring_forward_to(database::current(), at, Work::Urgent),
+        None if !IS_KNOWN.replace(true) => bring_forward(database::current(), LONGEST, Work::Housekeeping),
+        None => {}
     }
 }

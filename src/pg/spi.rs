@@ -3,10 +3,11 @@
 #![allow(unsafe_code)]
 
 use crate::pg::memory_context::TemporaryContext;
-use pgrx::datum::{DatumWithOid, TimestampWithTimeZone, Uuid};
+use pgrx::datum::{DatumWithOid, IntoDatum, TimestampWithTimeZone, Uuid};
 use pgrx::pg_sys::{self, PgOid};
 use pgrx::spi::{OwnedPreparedStatement, SpiClient, SpiHeapTupleData, SpiHeapTupleDataEntry, SpiTupleTable};
 use std::cell::OnceCell;
+use std::ffi::{CStr, CString};
 
 pub use pgrx::spi::Result;
 
@@ -31,19 +32,20 @@ impl AsOwner {
             pg_sys::GetUserIdAndSecContext(&mut user, &mut context);
             pg_sys::SetUserIdAndSecContext(owner, context | pg_sys::SECURITY_LOCAL_USERID_CHANGE as i32);
             let guc = pg_sys::NewGUCNestLevel();
-            pg_sys::set_config_option(
-                c"search_path".as_ptr(),
-                c"pg_catalog, pg_temp".as_ptr(),
-                pg_sys::GucContext::PGC_USERSET,
-                pg_sys::GucSource::PGC_S_SESSION,
-                pg_sys::GucAction::GUC_ACTION_SAVE,
-                true,
-                0,
-                false,
-            );
+            set_for_call(c"search_path", c"pg_catalog, pg_temp");
+            // Compiling takes longer than any of queen's statements, and maps over 100 MB.
+            set_for_call(c"jit", c"off");
             AsOwner { user, context, guc }
         }
     }
+}
+
+/// Changes a setting until the current [`AsOwner`] is dropped.
+fn set_for_call(name: &CStr, value: &CStr) {
+    let (context, source) = (pg_sys::GucContext::PGC_USERSET, pg_sys::GucSource::PGC_S_SESSION);
+    let action = pg_sys::GucAction::GUC_ACTION_SAVE;
+    // SAFETY: both strings end with a zero byte, and PostgreSQL copies them.
+    unsafe { pg_sys::set_config_option(name.as_ptr(), value.as_ptr(), context, source, action, true, 0, false) };
 }
 
 impl Drop for AsOwner {
@@ -90,6 +92,14 @@ pub fn execute(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
+/// Like [`execute`], with enough memory for tens of thousands of rows, because a full disk has no room for temporary files.
+pub fn execute_in_memory(task: &str, statement: &str, args: &[DatumWithOid<'_>]) -> i64 {
+    as_owner(|_| {
+        set_for_call(c"work_mem", c"64MB");
+        execute(task, statement, args)
+    })
+}
+
 /// Runs a statement as the extension's owner, and returns its rows. Unlike [`select`], this function sees the changes
 /// that the calling SQL command has already made.
 pub fn query<T>(
@@ -113,20 +123,38 @@ pub fn select<T>(
         .unwrap_or_else(|e| pgrx::error!("{task}: {e}"))
 }
 
-/// Like [`select`], but sees what is committed now. Only a REPEATABLE READ transaction that has written keeps its
-/// snapshot.
-pub fn select_latest<T>(
-    task: &str,
-    statement: &str,
-    args: &[DatumWithOid<'_>],
-    read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>,
-) -> Vec<T> {
-    // SAFETY: the snapshot is popped below, or by PostgreSQL after an error.
-    unsafe { pg_sys::PushActiveSnapshot(pg_sys::GetLatestSnapshot()) };
-    let rows = select(task, statement, args, read);
-    // SAFETY: the active snapshot is the one that this function has pushed.
-    unsafe { pg_sys::PopActiveSnapshot() };
-    rows
+/// Returns the columns of a query's first row as text. It sees what is committed now, at any isolation level. `args` are
+/// texts, too.
+pub fn first_row_now<const N: usize>(task: &str, statement: &str, args: &[&str]) -> Option<[Option<String>; N]> {
+    let statement = CString::new(statement).unwrap_or_default();
+    // SAFETY: the three arrays have one element for each argument, and the texts are copied before SPI frees them. The
+    // snapshot is popped below, or by PostgreSQL after an error.
+    read_as_owner(|_| unsafe {
+        let mut types = vec![pg_sys::TEXTOID; args.len()];
+        let mut values: Vec<_> = args.iter().filter_map(|&text| text.into_datum()).collect();
+        pg_sys::PushActiveSnapshot(pg_sys::GetLatestSnapshot());
+        // Only a read-only statement uses the active snapshot, and pgrx makes none after the transaction's first write.
+        let (count, nulls) = (args.len() as i32, std::ptr::null());
+        let status = pg_sys::SPI_execute_with_args(
+            statement.as_ptr(),
+            count,
+            types.as_mut_ptr(),
+            values.as_mut_ptr(),
+            nulls,
+            true,
+            1,
+        );
+        pg_sys::PopActiveSnapshot();
+        if status != pg_sys::SPI_OK_SELECT as i32 {
+            pgrx::error!("{task}: SPI has returned {status}");
+        }
+        let (table, rows) = (pg_sys::SPI_tuptable, pg_sys::SPI_processed);
+        let column = |n: usize| {
+            let text = pg_sys::SPI_getvalue(*(*table).vals, (*table).tupdesc, n as i32 + 1);
+            (!text.is_null()).then(|| CStr::from_ptr(text).to_string_lossy().into_owned())
+        };
+        (rows > 0).then(|| std::array::from_fn(column))
+    })
 }
 
 /// A statement that each session plans only once, because planning takes longer than running it.
@@ -148,6 +176,9 @@ impl Prepared {
         read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>,
     ) -> Vec<T> {
         let run = |client: &mut SpiClient<'_>| {
+            // The plan must still be good when a table that is empty now has grown.
+            set_for_call(c"enable_seqscan", c"off");
+            set_for_call(c"plan_cache_mode", c"force_generic_plan");
             let plan = match self.plan.get() {
                 Some(plan) => plan,
                 None => {

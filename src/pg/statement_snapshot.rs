@@ -3,7 +3,7 @@
 #![allow(unsafe_code)]
 
 use crate::pg::row::Origin;
-use crate::pg::transaction;
+use crate::pg::xact;
 use pgrx::pg_sys;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -22,7 +22,7 @@ impl StatementSnapshot {
     /// Call this before the function runs a statement of its own. A snapshot that an earlier statement has taken for the
     /// whole transaction sees everything here, because such a transaction would never get a new message.
     pub fn of_caller() -> Self {
-        if transaction::old_snapshot() && HAS_EARLIER_STATEMENT.load(Relaxed) {
+        if xact::old_snapshot() && HAS_EARLIER_STATEMENT.load(Relaxed) {
             return Self::SEES_ALL;
         }
         // SAFETY: these functions only read the state of this backend.

@@ -10,6 +10,7 @@ use crate::pg::scan_state::ScanState;
 use crate::pg::table_layout::{LAYOUTS, Layout};
 use crate::pg::table_shape;
 use crate::pg::table_writer::{Insertion, TableWriter, has_row_triggers, refuse_unsupported};
+use crate::pg::turn;
 use pgrx::pg_sys::{self, Datum};
 use std::cell::{OnceCell, RefCell};
 
@@ -225,6 +226,11 @@ impl Table {
     /// Locks a row without changing it, until the transaction ends.
     pub fn lock(&self, tid: Tid, strength: Strength, if_locked: IfLocked) -> Lock {
         self.lock_row(tid, None, strength, if_locked)
+    }
+
+    /// Calls [`turn::take`] for a row of the table of partitions.
+    pub fn take_turn(&self, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+        turn::take(self.rel, tid, pid, if_locked)
     }
 
     /// Locks a row by a TID that was read in an earlier transaction. Another row may have reused the TID, so the result

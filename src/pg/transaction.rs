@@ -10,6 +10,8 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, Result};
+pub(super) use crate::pg::xact::wait_for;
+pub use crate::pg::xact::{nest_level, old_snapshot};
 use crate::pg::{append_offers, change_log, clock, commit_durability, early_release, error, out_of_memory};
 use crate::pg::{schedule, statement_snapshot, turn, waiters};
 use pgrx::pg_sys;
@@ -135,19 +137,6 @@ pub fn has_appended() -> bool {
     with(|s| s.has_appended)
 }
 
-/// Returns the nesting level of the running subtransaction, or 1 if there is none.
-pub fn nest_level() -> i32 {
-    // SAFETY: `GetCurrentTransactionNestLevel` only reads the state of this backend.
-    unsafe { pg_sys::GetCurrentTransactionNestLevel() }
-}
-
-/// Returns whether the running transaction uses one snapshot for all its queries, because its isolation level is
-/// REPEATABLE READ or SERIALIZABLE.
-pub fn old_snapshot() -> bool {
-    // SAFETY: `XactIsoLevel` is a global variable of this process, which has only one thread.
-    unsafe { pg_sys::XactIsoLevel >= pg_sys::XACT_REPEATABLE_READ as i32 }
-}
-
 /// Returns whether `transaction_timeout`, which exists since PostgreSQL 17, ends long transactions of this session.
 pub fn has_timeout() -> bool {
     // SAFETY: `GetConfigOption` returns NULL for an unknown setting, and otherwise a C string.
@@ -256,12 +245,6 @@ pub fn fire_deferred_triggers() {
         // SAFETY: callers run just before the commit, outside of any query.
         unsafe { pg_sys::AfterTriggerFireDeferred() };
     }
-}
-
-/// Waits until another transaction has ended. If two wait for each other, PostgreSQL detects the deadlock.
-pub(super) fn wait_for(xid: pg_sys::TransactionId) {
-    // SAFETY: `XactLockTableWait` accepts null for the table and the row, which it uses only in error messages.
-    unsafe { pg_sys::XactLockTableWait(xid, std::ptr::null_mut(), std::ptr::null_mut(), pg_sys::XLTW_Oper::XLTW_None) }
 }
 
 /// Wakes all waiting consumers of queue `qid` after the transaction has committed.

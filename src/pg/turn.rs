@@ -8,8 +8,7 @@
 use crate::pg::advisory_lock::{self, Creation};
 use crate::pg::latch::wait_latch;
 use crate::pg::row::{IfLocked, Lock, Tid, block_of};
-use crate::pg::table::Table;
-use crate::pg::{clock, transaction};
+use crate::pg::{clock, xact};
 use pgrx::pg_sys;
 use std::cell::RefCell;
 
@@ -43,9 +42,9 @@ pub fn has(pid: i64) -> bool {
     STATE.with_borrow(|state| state.turns.iter().any(|turn| turn.pid == pid))
 }
 
-/// Takes the turn and a mark of the partition whose row is at `tid`. Returns `None` if the caller must lock the row
+/// Takes the turn and a mark of the partition whose row is at `tid` in the open `table`. Returns `None` if the caller must lock the row
 /// instead, which also tells whether it is gone.
-pub fn take(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+pub(super) fn take(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
     if STATE.with_borrow(|state| state.turns.len()) >= MAX_TURNS {
         return None;
     }
@@ -67,14 +66,14 @@ pub fn take(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lo
         marked
     });
     if lock == Some(Lock::Held) {
-        STATE.with_borrow_mut(|state| state.turns.push(Turn { pid, tag, level: transaction::nest_level() }));
+        STATE.with_borrow_mut(|state| state.turns.push(Turn { pid, tag, level: xact::nest_level() }));
     }
     lock
 }
 
 /// Takes a mark once nobody has locked the row. Whoever locks it waits for all marks afterwards, so one of the two sees
 /// the other.
-fn mark(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
+fn mark(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> {
     loop {
         if !advisory_lock::share(Creation::Appending(pid), if_locked) {
             return Some(Lock::Busy);
@@ -87,7 +86,7 @@ fn mark(table: &Table, tid: Tid, pid: i64, if_locked: IfLocked) -> Option<Lock> 
             RowState::Free => return Some(Lock::Held),
             RowState::Unknown => return None,
             RowState::LockedBy(_) if if_locked == IfLocked::Skip => return Some(Lock::Busy),
-            RowState::LockedBy(xid) => transaction::wait_for(xid),
+            RowState::LockedBy(xid) => xact::wait_for(xid),
         }
     }
 }
@@ -211,9 +210,9 @@ pub(super) fn end_transaction(has_committed: bool) {
 }
 
 /// The turn is the lock by which PostgreSQL queues those who wait for the row, so turns and row locks share one line.
-fn tag(table: &Table, tid: Tid) -> pg_sys::LOCKTAG {
+fn tag(table: pg_sys::Relation, tid: Tid) -> pg_sys::LOCKTAG {
     // SAFETY: the table is open.
-    let id = unsafe { (*table.rel).rd_lockInfo.lockRelId };
+    let id = unsafe { (*table).rd_lockInfo.lockRelId };
     pg_sys::LOCKTAG {
         locktag_field1: id.dbId.to_u32(),
         locktag_field2: id.relId.to_u32(),
@@ -264,11 +263,11 @@ enum RowState {
 }
 
 /// Looks at the row at `tid`, whose first column must be `key`, without locking it.
-fn row_state(table: &Table, tid: Tid, key: i64) -> RowState {
+fn row_state(table: pg_sys::Relation, tid: Tid, key: i64) -> RowState {
     // SAFETY: the page is pinned and locked while the row is read, and its line pointer is checked first. The table of
     // partitions is never truncated by VACUUM, and begins with a bigint.
     unsafe {
-        let buffer = pg_sys::ReadBuffer(table.rel, block_of(tid));
+        let buffer = pg_sys::ReadBuffer(table, block_of(tid));
         pg_sys::LockBuffer(buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
         let page = pg_sys::BufferGetPage(buffer);
         let mut state = RowState::Unknown;
@@ -278,7 +277,7 @@ fn row_state(table: &Table, tid: Tid, key: i64) -> RowState {
             && let header = pg_sys::PageGetItem(page, item).cast::<pg_sys::HeapTupleHeaderData>()
             && header.cast::<u8>().add(usize::from((*header).t_hoff)).cast::<i64>().read_unaligned() == key
         {
-            let (t_len, oid) = ((*item).lp_len(), (*table.rel).rd_id);
+            let (t_len, oid) = ((*item).lp_len(), (*table).rd_id);
             let mut tuple = pg_sys::HeapTupleData { t_len, t_self: tid, t_tableOid: oid, t_data: header };
             let result = pg_sys::HeapTupleSatisfiesUpdate(&mut tuple, pg_sys::CommandId::MAX, buffer);
             let (mask, xmax) = (u32::from((*header).t_infomask), (*header).t_choice.t_heap.t_xmax);

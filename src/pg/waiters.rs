@@ -9,7 +9,7 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use pgrx::pg_sys;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Once;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 /// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
 /// commit to one may needlessly wake the consumers of the other, which then sleep again.
@@ -59,6 +59,8 @@ struct Entry {
     /// backend that waits for several queues stores 0 instead of a hash, and is woken by every commit to one of these
     /// queues.
     consumers: AtomicU64,
+    /// The time at which the backend looks for messages on behalf of its group, or 0. See [`Waiter::watches_clock`].
+    watches: AtomicI64,
 }
 
 static mut SHARED: *mut Shared = std::ptr::null_mut();
@@ -229,6 +231,20 @@ impl Waiter {
         }
     }
 
+    /// Returns the time at which this consumer must wake up for a message that is due at `time`, or `None` if another
+    /// consumer of the group wakes up by then. That one wakes the next when it stops waiting.
+    pub fn watches_clock(&self, time: Option<i64>) -> Option<i64> {
+        let Some(s) = shared().filter(|_| self.is_registered && self.consumers != 0) else { return time };
+        // Give up the old time first, so that two consumers cannot rely on each other.
+        let own = &entries(s)[my_slot()].watches;
+        own.store(0, SeqCst);
+        let is_watched = |time: &i64| {
+            let of_group = entries(s).iter().filter(|entry| entry.consumers.load(SeqCst) & !FLAGS == self.consumers);
+            of_group.map(|entry| entry.watches.load(SeqCst)).any(|other| other != 0 && other <= *time)
+        };
+        time.filter(|time| !is_watched(time)).inspect(|&time| own.store(time, SeqCst))
+    }
+
     /// Returns whether no commit has changed the queues, and nobody has woken this backend, since [`Waiter::arm`] ran.
     pub fn is_undisturbed(&self) -> bool {
         shared().filter(|_| self.is_registered).is_some_and(|s| {
@@ -269,6 +285,7 @@ impl Waiter {
             && self.consumers != 0
             && let Some(s) = shared()
         {
+            entries(s)[my_slot()].watches.store(0, SeqCst);
             wake_another(s, self.consumers);
         }
     }
@@ -319,7 +336,7 @@ pub fn wake_consumer(qid: i64, group: &str) {
 }
 
 /// Removes this backend from the waiting consumers. Does nothing if this backend is not waiting. If a commit has woken
-/// this backend since it last looked for messages, wakes another consumer in its place.
+/// this backend since it last looked for messages, or it watches the clock, wakes another consumer in its place.
 fn unregister() {
     if let Some(s) = shared()
         && let Some(entry) = entries(s).get(my_slot())
@@ -328,7 +345,7 @@ fn unregister() {
             s.waiting[group].fetch_sub(1, SeqCst);
         }
         let consumers = entry.consumers.swap(0, SeqCst);
-        if consumers & FLAGS != 0 {
+        if entry.watches.swap(0, SeqCst) != 0 || consumers & FLAGS != 0 {
             wake_another(s, consumers & !FLAGS);
         }
     }

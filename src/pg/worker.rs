@@ -113,9 +113,20 @@ pub fn text() -> &'static str {
     BackgroundWorker::get_extra()
 }
 
-/// Returns whether the database has the extension in the version of this library.
-pub fn has_extension() -> bool {
-    super::extension_version::require_current().is_ok()
+/// Returns whether the database has the extension in the version of this library. `DROP EXTENSION` then waits for this
+/// transaction before it locks a table, so the two cannot deadlock.
+pub fn keep_extension() -> bool {
+    // SAFETY: these functions need only a transaction, which ends the lock.
+    let exists = unsafe {
+        let find = || pg_sys::get_extension_oid(c"queen".as_ptr(), true);
+        let oid = find();
+        oid != Oid::INVALID && {
+            pg_sys::LockDatabaseObject(pg_sys::ExtensionRelationId, oid, 0, pg_sys::AccessShareLock as c_int);
+            find() == oid
+        }
+    };
+    exists
+        && super::extension_version::require_current().is_ok()
         && pgrx::Spi::get_one::<bool>("SELECT pg_catalog.to_regclass('queen.queue') IS NOT NULL")
             .ok()
             .flatten()
@@ -128,7 +139,7 @@ pub fn has_prepared_transactions() -> bool {
     !super::spi::select("looking for prepared transactions", statement, &[], |_| Ok(())).is_empty()
 }
 
-/// Lets the background worker sleep, and ends its process if the worker was terminated during the sleep.
+/// Sleeps until the time is up or the process is woken. Obeys a cancel and a termination.
 pub fn sleep(wait: Duration) {
     wait_latch(i64::try_from(wait.as_millis()).unwrap_or(i64::MAX).max(1));
     pgrx::check_for_interrupts!();

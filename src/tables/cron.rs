@@ -90,15 +90,25 @@ pub struct NextRun {
     pub message_id: u128,
 }
 
-/// Creates or replaces a schedule.
-pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun) {
+#[derive(Clone, Copy)]
+pub enum IfExists {
+    Replace,
+    Keep,
+}
+
+/// Creates or replaces a schedule. Returns `false` if it has kept an existing one.
+pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun, if_exists: IfExists) -> bool {
     const NEXT: &str = "deliver_at, due_at, message_id";
     let excluded = format!("{NEXT}, {COLUMNS}").replace(", ", ", excluded.");
+    let action = match if_exists {
+        IfExists::Replace => format!("UPDATE SET ({NEXT}, {COLUMNS}, last_error) = (excluded.{excluded}, NULL)"),
+        IfExists::Keep => "NOTHING".to_owned(),
+    };
     let statement = format!(
         "INSERT INTO queen.timer (tenant, queue, timer_key, is_from_http, {NEXT}, {COLUMNS}) \
          VALUES ($1, $2, chr(10) || $3, false, $4, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, \
                  nullif($14, '-infinity'), $15, $16, $17) \
-         ON CONFLICT (tenant, queue, timer_key) DO UPDATE SET ({NEXT}, {COLUMNS}, last_error) = (excluded.{excluded}, NULL)"
+         ON CONFLICT (tenant, queue, timer_key) DO {action}"
     );
     let mut values = key.values();
     values.extend([
@@ -117,7 +127,7 @@ pub fn put(key: Key<'_>, schedule: &Schedule, next: &NextRun) {
         spi::time(schedule.created_at),
         spi::time(schedule.updated_at),
     ]);
-    spi::execute("writing a schedule", &statement, &values);
+    spi::execute("writing a schedule", &statement, &values) > 0
 }
 
 /// Returns queue, name and payload of the tenant's encrypted schedules.

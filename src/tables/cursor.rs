@@ -16,6 +16,7 @@ use queen_core::ack::{DeliveryCounts, Lease};
 use queen_core::id::cursor_of_lease;
 use std::cell::RefCell;
 use std::collections::HashSet;
+use std::ops::RangeInclusive;
 
 /// The state of a consumer group in a partition. Times are microseconds since 2000-01-01 UTC.
 #[derive(Clone, Debug)]
@@ -125,6 +126,18 @@ impl Cursor {
         self.retries = 0;
         self.failing_since = None;
         self.deliveries.advance(offset);
+    }
+
+    /// Returns the offset of the message that the failures and the pause belong to. A group that `conflates` has got only
+    /// the last one of its lease.
+    pub fn failing_offset(&self, conflates: bool) -> i64 {
+        let delivered = || self.lease.as_ref().map(|lease| lease.batch_end).or(self.deliveries.ends().last());
+        conflates.then(delivered).flatten().unwrap_or(self.committed + 1)
+    }
+
+    /// Ends the pause and resets the count of failures, because their message will not be delivered again.
+    pub fn forget_failures(&mut self) {
+        (self.retries, self.failing_since, self.not_before) = (0, None, None);
     }
 }
 
@@ -261,6 +274,21 @@ pub fn newest(tables: &Tables, gid: i64, pid: i64) -> Option<Cursor> {
     // A scan without a snapshot can miss the group's cursor during a concurrent update, so retry with a snapshot.
     committed
         .or_else(|| scan_from(&table, gid, pid, 0, Visibility::LatestSnapshot).backward().map(|row| from_row(&row)))
+}
+
+/// Calls `visit` with the group's committed rows in these partitions, the newest of each last. It may miss one that is being
+/// changed.
+pub fn each_between(tables: &Tables, gid: i64, pids: RangeInclusive<i64>, mut visit: impl FnMut(Cursor)) {
+    let table = tables.cursor().borrow();
+    let keys = [
+        eq(1, Value::Int8(gid)),
+        cmp(2, Compare::GreaterOrEqual, Value::Int8(*pids.start())),
+        cmp(2, Compare::LessOrEqual, Value::Int8(*pids.end())),
+    ];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    while let Some(row) = scan.forward() {
+        visit(from_row(&row));
+    }
 }
 
 /// Returns whether the group has a cursor in the partition, or another transaction is creating it.

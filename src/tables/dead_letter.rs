@@ -371,16 +371,24 @@ pub fn find(tenant: u128, id: u128) -> Option<Record> {
 
 /// Returns the dead letter `id` and locks it until the transaction ends, unless it was replayed or discarded.
 pub fn lock(tenant: u128, id: u128) -> Option<Record> {
-    let statement = format!(
-        "SELECT {COLUMNS} FROM queen.dead_letter_record r WHERE r.tenant = $1 AND r.id = $2 \
-         AND r.status IN ('pending', 'approved') FOR UPDATE"
-    );
-    spi::query("locking a dead letter", &statement, &[uuid(tenant).into(), uuid(id).into()], read).pop()
+    lock_all(tenant, &[id]).pop()
 }
 
-pub fn set_replayed(id: u128) {
-    let statement = "UPDATE queen.dead_letter_record SET status = 'replayed' WHERE id = $1";
-    spi::execute("marking a dead letter", statement, &[uuid(id).into()]);
+/// Like [`lock`], in the order of the ids.
+pub fn lock_all(tenant: u128, ids: &[u128]) -> Vec<Record> {
+    // The subquery keeps the planner from reading all dead letters of the tenant.
+    let statement = format!(
+        "SELECT {COLUMNS} FROM (SELECT unnest($2) ORDER BY 1) i (id) CROSS JOIN LATERAL ( \
+            SELECT * FROM queen.dead_letter_record WHERE id = i.id AND tenant IS NOT DISTINCT FROM $1 \
+               AND status IN ('pending', 'approved') OFFSET 0 FOR UPDATE) r"
+    );
+    let ids: Vec<Uuid> = ids.iter().copied().map(uuid).collect();
+    spi::query("locking dead letters", &statement, &[uuid(tenant).into(), ids.into()], read)
+}
+
+pub fn set_replayed(ids: &[u128]) {
+    let statement = "UPDATE queen.dead_letter_record SET status = 'replayed' WHERE id = ANY (ARRAY(SELECT unnest($1)))";
+    spi::execute("marking dead letters", statement, &[ids.iter().copied().map(uuid).collect::<Vec<Uuid>>().into()]);
 }
 
 fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>]) -> i64 {
@@ -388,7 +396,7 @@ fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>]) -> i64 {
         "WITH held AS MATERIALIZED (SELECT id FROM queen.dead_letter_record WHERE {condition} ORDER BY id FOR UPDATE) \
          DELETE FROM queen.dead_letter_record r USING held WHERE r.id = held.id"
     );
-    spi::execute("deleting dead letters", &statement, args)
+    spi::execute_in_memory("deleting dead letters", &statement, args)
 }
 
 pub fn delete_row(tenant: u128, id: u128) -> i64 {
@@ -409,10 +417,15 @@ pub fn delete_message(tenant: u128, partition_id: u128, transaction_id: &str) ->
 }
 
 pub fn purge(tenant: u128, queue: &str, group: Option<&str>) -> i64 {
-    delete(
-        "tenant = $1 AND queue = $2 AND ($3 IS NULL OR consumer_group = $3)",
-        &[uuid(tenant).into(), queue.into(), group.into()],
-    )
+    // The trigger that counts dead letters gets a copy of all rows that a statement deletes.
+    const BATCH: usize = 20_000;
+    let statement = "SELECT id FROM queen.dead_letter_record WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR consumer_group = $3)";
+    let args = [uuid(tenant).into(), queue.into(), group.into()];
+    let mut ids =
+        spi::query("listing dead letters", statement, &args, |row| Ok(spi::read_id(&row[1])?.unwrap_or_default()));
+    ids.sort_unstable();
+    let batches = ids.chunks(BATCH).map(|ids| ids.iter().copied().map(uuid).collect::<Vec<Uuid>>());
+    batches.map(|ids| delete("id = ANY (ARRAY(SELECT unnest($1)))", &[ids.into()])).sum()
 }
 
 /// Returns whether at least one dead letter comes from this partition.

@@ -1,4 +1,4 @@
-//! The audit log of actions on dead letters and consumer groups. Rows of the audit log are never changed or deleted.
+//! The audit log of actions on dead letters and consumer groups. Its rows never change, and only some can expire.
 
 use crate::pg::spi::{self, uuid};
 use serde_json::Value;

@@ -51,7 +51,7 @@ pub fn remove_outdated() {
                                            FROM queen.delivery WHERE failures > 0) d \
                              WHERE (d.gid, d.pid, d.at_offset, d.failures) = (f.gid, f.pid, f.at_offset, f.failures)) \
             AND NOT EXISTS (SELECT FROM queen.cursor c \
-                             WHERE (c.gid, c.pid, c.committed + 1, c.retries) = (f.gid, f.pid, f.at_offset, f.failures)) \
+                             WHERE (c.gid, c.pid, c.retries) = (f.gid, f.pid, f.failures) AND c.committed < f.at_offset) \
             FOR UPDATE OF f SKIP LOCKED))";
     spi::execute("deleting the errors of settled messages", statement, &[]);
 }

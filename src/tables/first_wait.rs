@@ -1,29 +1,68 @@
-//! Stores when consumers first waited for a group that does not exist yet. Its queue may not exist either.
+//! Stores when consumers first waited for a group that does not exist yet. Its queue may not exist either. While they go on
+//! waiting, a second row says when they last did, to the hour.
 
+use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Visibility, eq};
 use crate::pg::row::Tid;
 use crate::pg::table::Tables;
+use std::collections::BTreeMap;
 
-pub fn find(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<i64> {
+/// How far the last recorded wait may lag behind, in microseconds.
+const MAX_LAG: i64 = 3_600_000_000;
+/// After this time without a wait, a group is not expected any more. `queen.status` has the same number.
+const ABANDONED_AFTER: i64 = 24 * MAX_LAG;
+
+/// Returns the group's rows, oldest first. Consumers that begin to wait at the same time may each insert one.
+fn of_group(tables: &Tables, tenant: u128, queue: &str, group: &str, visibility: Visibility) -> Vec<(i64, Tid)> {
     let table = tables.first_wait().borrow();
     let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Text(group))];
+    let mut scan = table.scan(0, &keys, visibility);
+    let mut rows: Vec<_> = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(3), row.tid))).collect();
+    rows.sort_unstable_by_key(|&(at, _)| at);
+    rows
+}
+
+pub fn find(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<i64> {
+    of_group(tables, tenant, queue, group, Visibility::IncludingUncommitted).first().map(|&(at, _)| at)
+}
+
+/// Returns each group that has waited for the queue, with the latest time at which it may have done so.
+fn last_waits(tables: &Tables, tenant: u128, queue: &str) -> BTreeMap<String, i64> {
+    let (table, mut groups) = (tables.first_wait().borrow(), BTreeMap::new());
+    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))];
     let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    // Consumers that begin to wait at the same time may each insert a row.
-    std::iter::from_fn(|| scan.forward().map(|row| row.int8(3))).min()
+    while let Some(row) = scan.forward() {
+        let last = groups.entry(row.text(2).to_owned()).or_insert(i64::MIN);
+        *last = (row.int8(3) + MAX_LAG).max(*last);
+    }
+    groups
 }
 
 /// Returns a group other than `group` that waits for the queue.
 pub fn other_group(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<String> {
-    let table = tables.first_wait().borrow();
-    let keys = [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue))];
-    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    std::iter::from_fn(|| scan.forward().map(|row| row.text(2).to_owned())).find(|name| name != group)
+    let since = clock::now() - ABANDONED_AFTER;
+    let mut waits = last_waits(tables, tenant, queue).into_iter();
+    waits.find(|(name, last)| name != group && *last > since).map(|(name, _)| name)
 }
 
-pub fn insert(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64) {
-    let row = [Value::Uuid(tenant), Value::Text(queue), Value::Text(group), Value::Time(at)];
-    tables.first_wait().borrow().insert(&row);
+/// Records a wait at the time `at`.
+pub fn note(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64) {
+    let rows = |visibility| of_group(tables, tenant, queue, group, visibility);
+    if rows(Visibility::IncludingUncommitted).last().is_some_and(|&(last, _)| at - last < MAX_LAG) {
+        return;
+    }
+    let (committed, table) = (rows(Visibility::CommittedNow), tables.first_wait().borrow());
+    table.insert(&[Value::Uuid(tenant), Value::Text(queue), Value::Text(group), Value::Time(at)]);
+    let later = committed.iter().filter(|(time, _)| *time > committed[0].0);
+    later.for_each(|&(_, tid)| _ = table.delete_unless_locked(tid));
+}
+
+/// Deletes the rows of the queue's groups for which nobody has waited since that time.
+pub fn remove_idle(tables: &Tables, tenant: u128, queue: &str, since: i64) {
+    for (group, _) in last_waits(tables, tenant, queue).into_iter().filter(|&(_, last)| last < since) {
+        remove(tables, tenant, Some(queue), Some(&group));
+    }
 }
 
 /// Deletes the rows of a queue and a group. `None` stands for all queues or all groups.

@@ -1,6 +1,36 @@
 //! The single row of `queen.maintenance_progress`: the state of automatic maintenance.
 
 use crate::pg::spi::{self, read_time};
+use serde::{Deserialize, Serialize};
+
+/// Messages that are older than `completedRetentionSeconds`, but stay because of one group.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Held {
+    pub qid: i64,
+    pub gid: i64,
+    /// The group's first unsettled message, in one of the partitions.
+    pub pid: i64,
+    pub offset: i64,
+    pub messages: i64,
+}
+
+impl Held {
+    /// Keeps one entry for each group, with the place of the larger part, and only the largest entries.
+    pub fn add_to(self, list: &mut Vec<Held>) {
+        const MAX_GROUPS: usize = 20;
+        match list.iter_mut().find(|known| known.gid == self.gid) {
+            Some(known) => {
+                let larger = if self.messages > known.messages { self } else { *known };
+                *known = Held { messages: known.messages + self.messages, ..larger };
+            }
+            None => {
+                list.sort_by_key(|held| -held.messages);
+                list.truncate(MAX_GROUPS - 1);
+                list.push(self);
+            }
+        }
+    }
+}
 
 /// Progress of automatic maintenance. Times are in microseconds since 2000-01-01 UTC. Durations are in microseconds.
 pub struct Progress {
@@ -19,15 +49,22 @@ pub struct Progress {
     pub ended_at: i64,
     /// Time at which maintenance last deleted outdated rows, such as those of dropped consumer groups and partitions.
     pub tidied_at: i64,
+    /// How many parts of that the current round has done.
+    pub tidied_parts: i32,
+    /// What the current pass through all queues has found so far, and what the last one has.
+    pub held_so_far: Vec<Held>,
+    pub held: Vec<Held>,
 }
 
 impl Progress {
     /// Reads the progress of automatic maintenance. The caller holds the advisory lock that lets only one session at a
     /// time run maintenance.
     pub fn read() -> Progress {
-        let statement = "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting, has_left_some \
-               FROM queen.maintenance_progress";
+        let statement = "SELECT qid, pid, due_at, spent, last_spent, ended_at, tidied_at, deleting, has_left_some, \
+                tidied_parts, held_so_far, held FROM queen.maintenance_progress";
         let progress = spi::select("reading the progress of maintenance", statement, &[], |row| {
+            let list =
+                |n: usize| row[n].value().map(|text| serde_json::from_str(text.unwrap_or("")).unwrap_or_default());
             Ok(Progress {
                 qid: row[1].value()?.unwrap_or_default(),
                 pid: row[2].value()?.unwrap_or_default(),
@@ -38,6 +75,9 @@ impl Progress {
                 tidied_at: read_time(&row[7])?.unwrap_or_default(),
                 deleting: row[8].value()?.unwrap_or_default(),
                 has_left_some: row[9].value()?.unwrap_or_default(),
+                tidied_parts: row[10].value()?.unwrap_or_default(),
+                held_so_far: list(11)?,
+                held: list(12)?,
             })
         });
         progress.into_iter().next().unwrap_or_else(|| pgrx::error!("queen.maintenance_progress has no row"))
@@ -45,7 +85,8 @@ impl Progress {
 
     pub fn write(&self) {
         let statement = "UPDATE queen.maintenance_progress SET qid = $1, pid = $2, due_at = $3, spent = $4, last_spent = $5, \
-                ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9";
+                ended_at = $6, tidied_at = $7, deleting = $8, has_left_some = $9, tidied_parts = $10, \
+                held_so_far = $11, held = $12";
         let args = [
             self.qid.into(),
             self.pid.into(),
@@ -56,6 +97,9 @@ impl Progress {
             spi::time(self.tidied_at),
             self.deleting.into(),
             self.has_left_some.into(),
+            self.tidied_parts.into(),
+            serde_json::json!(self.held_so_far).to_string().into(),
+            serde_json::json!(self.held).to_string().into(),
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }

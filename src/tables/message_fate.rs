@@ -3,8 +3,9 @@
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Visibility, eq};
-use crate::pg::spi::{self, uuid};
+use crate::pg::spi;
 use crate::pg::table::Tables;
+use queen_core::id;
 use queen_core::segment::transaction_hash;
 
 /// Returns whether the group has a dead letter of any status with this transaction id, and at `offset` if that is known.
@@ -36,13 +37,11 @@ pub fn last_event(tenant: u128, queue: &str, group: &str, message_id: u128) -> O
                 UNION ALL \
                 (SELECT * FROM queen.dlq_event WHERE detail ? 'messageId' AND detail ->> 'originalMessageId' = $4::text \
                     AND action IN ('moved', 'replay_moved', 'repaired') OFFSET 0)) e \
-         WHERE tenant = $1 AND queue = $2 AND consumer_group = $3 ORDER BY seq DESC LIMIT 1";
-    let values = [uuid(tenant).into(), queue.into(), group.into(), uuid(message_id).into()];
-    let mut events = spi::select_latest("reading the audit log", statement, &values, |row| {
-        Ok(match (row[1].value()?, spi::read_id(&row[2])?) {
-            (Some(to_queue), Some(as_message)) => Event::Replayed { to_queue, as_message },
-            _ => Event::Cancelled,
-        })
-    });
-    events.pop()
+         WHERE tenant = $1::uuid AND queue = $2 AND consumer_group = $3 ORDER BY seq DESC LIMIT 1";
+    let args = [&*id::format(tenant), queue, group, &id::format(message_id)];
+    let [to_queue, as_message] = spi::first_row_now("reading the audit log", statement, &args)?;
+    Some(match to_queue.zip(as_message.as_deref().and_then(id::parse_canonical)) {
+        Some((to_queue, as_message)) => Event::Replayed { to_queue, as_message },
+        None => Event::Cancelled,
+    })
 }

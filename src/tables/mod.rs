@@ -27,6 +27,7 @@ pub mod partition_cache;
 pub mod planned_repair;
 pub mod queue;
 pub mod rate_window;
+pub mod removed_messages;
 pub mod replay_item;
 pub mod replay_plan;
 pub mod reserved_partitions;

@@ -201,9 +201,9 @@ fn create(tables: &Tables, qid: i64, name: &str) -> Partition {
     Partition { pid, qid, name: name.to_owned(), id, created_at, tid }
 }
 
-/// Takes the partition's [turn](turn::take), for an append that overlaps with others.
+/// Takes the partition's [turn], for an append that overlaps with others.
 pub fn take_turn(tables: &Tables, partition: &Partition, if_locked: IfLocked) -> Option<Lock> {
-    turn::take(&tables.partition().borrow(), partition.tid, partition.pid, if_locked)
+    tables.partition().borrow().take_turn(partition.tid, partition.pid, if_locked)
 }
 
 /// Locks the partition's row until the transaction ends, if no other transaction has. The caller has the partition for

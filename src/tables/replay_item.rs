@@ -1,10 +1,11 @@
 //! Reads the dead letters that a replay plan selects, and stores the outcome of each replay.
 
-use crate::pg::spi::{self, read_id, time, uuid};
+use crate::pg::spi::{self, Prepared, read_id, time, uuid};
 use pgrx::datum::JsonB;
 use queen_core::replay_plan::Plan;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::HashSet;
 
 #[derive(Serialize)]
 pub struct Outcome {
@@ -19,28 +20,35 @@ pub struct Outcome {
     pub detail: Option<Value>,
 }
 
-/// Locks the next `count` dead letters of a replay plan. Returns each dead letter's position in the replay plan and its
-/// id, even if the dead letter was deleted. To avoid deadlocks, locks the dead letters in order of id. Returns the dead
-/// letters sorted by target partition, because all transactions must lock partitions in the same order.
-pub fn lock_next(plan: &Plan, count: i32) -> Vec<(i32, u128)> {
-    let statement = "WITH item AS MATERIALIZED ( \
-              SELECT i.n, i.dlq_id FROM queen.replay_item i WHERE i.plan_id = $1 AND i.n >= $2 AND i.n < $2 + $3), \
-              record AS MATERIALIZED ( \
-              SELECT r.id, r.queue, r.partition FROM queen.dead_letter_record r \
-               WHERE r.id IN (SELECT dlq_id FROM item) ORDER BY r.id FOR UPDATE) \
-         SELECT item.n, item.dlq_id FROM item LEFT JOIN record r ON r.id = item.dlq_id \
-          ORDER BY coalesce($4, r.queue), coalesce($5, r.partition), item.n";
-    let (to_queue, to_partition) = (plan.to_queue.as_deref(), plan.to_partition.as_deref());
-    let args = [uuid(plan.id).into(), plan.handled.into(), count.into(), to_queue.into(), to_partition.into()];
-    spi::query("locking the dead letters of a replay plan", statement, &args, |row| {
-        Ok((row[1].value()?.unwrap_or_default(), read_id(&row[2])?.unwrap_or_default()))
+/// Returns the ids of a plan's next `count` dead letters, even if they were deleted. Ends the list after `max_bytes` of
+/// payloads.
+pub fn next(plan: &Plan, count: i32, max_bytes: usize) -> Vec<u128> {
+    let statement = "SELECT dlq_id FROM ( \
+            SELECT n, dlq_id, sum((SELECT octet_length(payload) FROM queen.dead_letter_record WHERE id = dlq_id)) \
+                              OVER (ORDER BY n ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS before \
+              FROM queen.replay_item WHERE plan_id = $1 AND n >= $2 AND n < $2 + $3) i \
+          WHERE coalesce(before, 0) < $4 ORDER BY n";
+    let args = [uuid(plan.id).into(), plan.handled.into(), count.into(), (max_bytes as i64).into()];
+    spi::query("reading the next items of a replay plan", statement, &args, |row| {
+        Ok(read_id(&row[1])?.unwrap_or_default())
     })
+}
+
+/// Returns the ids of the partitions with a message of a canary whose plan has not ended.
+pub fn partitions_of_open_canaries() -> HashSet<u128> {
+    let statement = "SELECT DISTINCT i.to_partition_id FROM queen.replay_plan p \
+          CROSS JOIN LATERAL (SELECT to_partition_id FROM queen.replay_item WHERE plan_id = p.plan_id AND n < p.canary OFFSET 0) i \
+          WHERE p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done')";
+    spi::select("reading canaries", statement, &[], |row| read_id(&row[1])).into_iter().flatten().collect()
 }
 
 /// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
     // The redundant bounds on the item number `i.n` keep PostgreSQL from reading all items of the replay plan.
-    let statement = "WITH outcome AS MATERIALIZED ( \
+    thread_local! {
+        static SAVE: Prepared = const { Prepared::new(STATEMENT) };
+    }
+    const STATEMENT: &str = "WITH outcome AS MATERIALIZED ( \
               SELECT * FROM jsonb_to_recordset($3) o (n int, state text, error text, detail jsonb)), \
               item AS ( \
               UPDATE queen.replay_item i \
@@ -65,5 +73,5 @@ pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: 
            FROM plan CROSS JOIN item LEFT JOIN queen.dead_letter_record r ON r.id = item.dlq_id ORDER BY item.n";
     let outcomes = JsonB(serde_json::json!(outcomes));
     let args = [uuid(plan_id).into(), actor.into(), outcomes.into(), time(done_at)];
-    spi::execute("writing the outcomes of a replay plan", statement, &args);
+    SAVE.with(|save| save.query("writing the outcomes of a replay plan", &args, |_| Ok(())));
 }

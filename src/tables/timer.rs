@@ -4,8 +4,9 @@
 //! Schedules are rows of the same table (see [`super::cron`]). Functions that take a key or a message id ignore them.
 
 use crate::pg::spi::{self, Prepared, uuid};
-use pgrx::datum::Uuid;
+use pgrx::datum::{TimestampWithTimeZone, Uuid};
 use pgrx::spi::SpiHeapTupleData;
+use queen_core::id;
 use queen_core::options::Interface;
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
@@ -126,10 +127,45 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
     replaced.first() == Some(&Some(true))
 }
 
+/// Stores timers that have no key, with one statement.
+pub fn insert_all(timers: &[NewTimer<'_>]) {
+    fn column<'t, T>(timers: &'t [NewTimer<'_>], value: impl Fn(&'t NewTimer<'_>) -> T) -> Vec<T> {
+        timers.iter().map(value).collect()
+    }
+    // In FROM, `unnest` would store each column once more.
+    let statement = "INSERT INTO queen.timer (tenant, queue, timer_key, partition, deliver_at, due_at, message_id, \
+            transaction_id, payload, is_encrypted, headers, trace_id, producer, is_from_http, created_at, updated_at) \
+         SELECT tenant, queue, id::text, partition, at, greatest(at, now), id, key, payload, is_encrypted, headers, \
+                trace_id, producer, is_from_http, now, now \
+           FROM (SELECT unnest($1), unnest($2), unnest($3), unnest($4), unnest($5), unnest($6), unnest($7), unnest($8), \
+                        unnest($9), unnest($10), unnest($11), unnest($12), unnest($13)) \
+                t (tenant, queue, partition, at, id, key, payload, is_encrypted, headers, trace_id, producer, is_from_http, now)";
+    let time = |micros: i64| TimestampWithTimeZone::try_from(micros).ok();
+    let values = [
+        column(timers, |timer| uuid(timer.tenant)).into(),
+        column(timers, |timer| timer.queue).into(),
+        column(timers, |timer| timer.partition).into(),
+        column(timers, |timer| time(timer.deliver_at)).into(),
+        column(timers, |timer| uuid(timer.message_id)).into(),
+        column(timers, |timer| timer.transaction_id).into(),
+        column(timers, |timer| timer.payload).into(),
+        column(timers, |timer| timer.is_encrypted).into(),
+        column(timers, |timer| timer.headers).into(),
+        column(timers, |timer| timer.trace_id.map(uuid)).into(),
+        column(timers, |timer| timer.producer).into(),
+        column(timers, |timer| timer.interface == Interface::QueenMq).into(),
+        column(timers, |timer| time(timer.now)).into(),
+    ];
+    spi::execute("writing timers", statement, &values);
+}
+
 /// Returns the id of the earliest timer without a key that has the destination and the transaction id of `like`,
 /// and is stored less than `window` microseconds before it.
 pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
-    let statement = "SELECT message_id FROM queen.timer \
+    thread_local! {
+        static FIND: Prepared = const { Prepared::new(STATEMENT) };
+    }
+    const STATEMENT: &str = "SELECT message_id FROM queen.timer \
           WHERE hashtextextended(tenant::text || queue || partition || transaction_id, 0) \
                 = hashtextextended($1::text || $2 || $3 || $4, 0) \
             AND transaction_id IS NOT NULL AND timer_key = message_id::text AND deliver_at >= $5 AND deliver_at <= $6 \
@@ -146,7 +182,7 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
         spi::time(from),
         spi::time(due_at),
     ];
-    spi::query("looking for a repeated timer", statement, &values, |row| spi::read_id(&row[1])).pop()?
+    FIND.with(|find| find.query("looking for a repeated timer", &values, |row| spi::read_id(&row[1]))).pop()?
 }
 
 /// Deletes a scheduled message, and returns its transaction id (deduplication key). Returns `None` if the timer does
@@ -170,9 +206,10 @@ const IS_MESSAGE: &str = "message_id = $3 AND (tenant, queue) IS NOT DISTINCT FR
 
 /// Returns whether the message with this id is scheduled.
 pub fn has_message(tenant: u128, queue: &str, message_id: u128) -> bool {
-    let statement = format!("SELECT 1 FROM queen.timer WHERE {IS_MESSAGE}");
-    let values = [uuid(tenant).into(), queue.into(), uuid(message_id).into()];
-    !spi::select_latest("looking for a timer", &statement, &values, |_| Ok(())).is_empty()
+    let statement = "SELECT FROM queen.timer \
+          WHERE message_id = $3::uuid AND (tenant, queue) IS NOT DISTINCT FROM ($1::uuid, $2) AND cron IS NULL";
+    let args = [&*id::format(tenant), queue, &id::format(message_id)];
+    spi::first_row_now::<0>("looking for a timer", statement, &args).is_some()
 }
 
 /// Deletes the scheduled message with this id, and returns whether there was one. If a running transaction has changed
@@ -184,7 +221,7 @@ pub fn delete_message(tenant: u128, queue: &str, message_id: u128) -> bool {
 
 /// Returns the key of a timer that no client has asked for, but that stands in for an ordinary push.
 pub fn key_of_put_off(message_id: u128) -> String {
-    format!("prepared:{}", queen_core::id::format(message_id))
+    format!("prepared:{}", id::format(message_id))
 }
 
 /// Deletes and returns the timer with [that key](key_of_put_off). Waits for a transaction that has locked it.

@@ -233,7 +233,9 @@ impl Cluster {
         let mut template_exists = self.template_exists.lock().unwrap_or_else(|e| e.into_inner());
         if !*template_exists {
             self.psql(SUPERUSER, &format!("CREATE DATABASE {TEMPLATE}"));
-            self.psql(TEMPLATE, "CREATE EXTENSION queen");
+            // The reserve for a full disk would only make each copy larger.
+            self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
+            self.psql(TEMPLATE, "VACUUM FULL queen.reserve");
             // PostgreSQL cannot copy a template while a background worker is connected to it.
             self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
             *template_exists = true;

@@ -47,6 +47,7 @@ async fn a_partition_that_comes_again_has_a_new_id_and_reaches_all_groups() {
     let db = Db::new().await;
     db.configure("q", RETENTION).await;
     db.push_to("q", "p", "a").await;
+    db.pop("'q', 'named', subscription_mode => 'all', auto_ack => true").await;
     let groups = ["'q', 'any'", "'q', 'named', partition => 'p'", "'q', 'new', subscription_mode => 'new'"];
     for group in groups {
         db.pop(&format!("{group}, auto_ack => true")).await;
@@ -91,7 +92,8 @@ async fn a_partition_stays_while_a_consumer_or_a_producer_uses_it() {
     db.configure("q", RETENTION).await;
     db.push_to("q", "leased", "a").await;
     db.push_to("q", "written", "b").await;
-    let batch = db.pop("'q', 'g', partition => 'leased', subscription_mode => 'all'").await;
+    let batch = db.pop("'q', 'g', subscription_mode => 'all'").await;
+    assert_eq!(batch.ids, "a");
     let producer = db.session().await;
     producer.run(r#"BEGIN; SELECT queen.push_batch('[{"queue": "q", "partition": "written", "payload": 1}]')"#).await;
     empty_queue(&db, "q").await;
@@ -101,4 +103,80 @@ async fn a_partition_stays_while_a_consumer_or_a_producer_uses_it() {
     run_maintenance(&db).await;
     assert_eq!(db.rows("SELECT partition, pending FROM queen.partitions").await, "written|1");
     db.verify().await;
+}
+
+#[queen_tests::on_both_engines]
+async fn retention_goes_on_waiting_for_a_group_that_pops_by_name() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
+    let (fast, slow) = ("'q', 'fast', subscription_mode => 'all', auto_ack => true", "'q', 'slow', partition => 'eu'");
+    db.push_to("q", "eu", "a").await;
+    db.push_to("q", "us", "x").await;
+    db.pop(&format!("{fast}, batch => 2, max_partitions => 2")).await;
+    db.pop(&format!("{slow}, subscription_mode => 'all', auto_ack => true")).await;
+    empty_queue(&db, "q").await;
+    assert_eq!(db.rows("SELECT partition, last_offset + 1 - log_start FROM queen.partitions").await, "eu|0");
+
+    db.push_to("q", "eu", "b").await;
+    db.pop(fast).await;
+    empty_queue(&db, "q").await;
+    assert_eq!(db.rows("SELECT pending FROM queen.consumer_groups WHERE consumer_group = 'slow'").await, "1");
+    assert_eq!(db.pop(slow).await.ids, "b");
+
+    db.run("SELECT queen.drop_consumer_group('slow', 'q')").await;
+    empty_queue(&db, "q").await;
+    assert_eq!(db.partition_id("q", "eu").await, "");
+}
+
+#[tokio::test]
+async fn dead_letters_canaries_and_totals_say_the_same_after_housekeeping() {
+    let db = Db::new().await;
+    db.configure("q", RETENTION).await;
+    let pop = "queen.pop('q', 'g', subscription_mode => 'all') m";
+    let consume = format!("SELECT queen.ack_lease(lease_id) FROM {pop}");
+    db.run("SELECT queen.push('q', '1', 'p'), queen.push('q', '2', 'p')").await;
+    for _ in 0..2 {
+        db.run(&format!("SELECT queen.nack(lease_id, transaction_id, 'no', status => 'dlq') FROM {pop}")).await;
+    }
+    db.run(&format!("SELECT queen.push('q', '3', 'p'); COMMIT; {consume}")).await;
+    db.run(&format!("SELECT queen.push('q', '4', 'gone'); COMMIT; {consume}")).await;
+    let ids = "ARRAY(SELECT id FROM queen.dlq() ORDER BY \"offset\" DESC)";
+    let plan = format!("queen.dlq_plan('r', 'c', {ids}, to_partition => 'canary', canary => 1)");
+    let plan = db.rows(&format!("SELECT {plan} ->> 'planId'")).await;
+    db.run(&format!("SELECT queen.dlq_run('{plan}')")).await;
+    db.run("CALL queen.run_replays(60000)").await;
+    assert_eq!(db.rows(&consume).await, "1");
+
+    let answers = format!(
+        r#"SELECT queen.dlq_plan('r', 'c', filter => '{{"overtaken": "no"}}', dry_run => true) -> 'planned',
+                  queen.dlq_plan_status('{plan}') -> 'canary' -> 'settled', queen.status() -> 'totals' -> 'stored',
+                  queen.status() -> 'totals' -> 'settled', queen.status() -> 'groups' -> 0 -> 'settled'"#
+    );
+    let partitions = "SELECT string_agg(partition, ' ' ORDER BY partition) FROM queen.partitions";
+    empty_queue(&db, "q").await;
+    assert_eq!(db.rows(partitions).await, "canary p");
+    assert_eq!(db.rows(&answers).await, "0|1|5|5|5");
+
+    db.run(&format!("SELECT queen.dlq_cancel_plan('{plan}')")).await;
+    run_maintenance(&db).await;
+    assert_eq!(db.rows(partitions).await, "p");
+    assert_eq!(db.rows(&answers).await, "0|1|5|5|5");
+
+    db.run("SELECT queen.dlq_purge('q')").await;
+    run_maintenance(&db).await;
+    assert_eq!(db.rows(partitions).await, "~");
+    assert_eq!(db.rows("SELECT queen.status() -> 'totals' -> 'stored'").await, "5");
+    db.verify().await;
+    db.run("SELECT queen.drop_queue('q')").await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.trimmed").await, "0");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_dead_job_stays_dead_when_its_partition_is_empty() {
+    let db = Db::new().await;
+    db.configure("q", RETENTION).await;
+    let id = db.rows("SELECT message_id FROM queen.push('q', '1')").await;
+    db.run("SELECT queen.nack(lease_id, transaction_id, 'no', status => 'dlq') FROM queen.pop('q')").await;
+    empty_queue(&db, "q").await;
+    assert_eq!(db.rows(&format!("SELECT queen.job_state('q', '{id}')")).await, "dead");
 }

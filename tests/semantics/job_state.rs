@@ -127,3 +127,14 @@ async fn a_schedule_that_has_not_run_has_no_state() {
     db.run("SELECT queen.schedule('q', 's', '0 0 29 2 *', '1')").await;
     assert_eq!(db.rows("SELECT queen.job_state(queue, last_message_id) IS NULL FROM queen.schedules").await, "t");
 }
+
+#[tokio::test]
+async fn a_repeatable_read_transaction_that_has_written_sees_that_a_scheduled_job_is_done() {
+    let db = Db::new().await;
+    let id = db.rows("SELECT message_id FROM queen.push('q', '1', delay => '0')").await;
+    let old = db.session().await;
+    old.run("BEGIN ISOLATION LEVEL REPEATABLE READ; CREATE TABLE written ()").await;
+    db.run("CALL queen.run_timers()").await;
+    db.pop("'q', auto_ack => true").await;
+    assert_eq!(old.rows(&format!("SELECT queen.job_state('q', '{id}')")).await, "done");
+}

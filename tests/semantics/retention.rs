@@ -287,8 +287,7 @@ async fn after_removed_messages_a_lease_contains_only_delivered_ones() {
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", batch.lease)).await, "1");
 }
 
-/// Maintenance and purging dead letters write to these tables. On a full disk, an empty table could not get its first
-/// page, and no space could be freed.
+/// That saves some of the reserve for a full disk.
 #[queen_tests::on_both_engines]
 async fn tables_that_are_written_to_free_space_have_a_page_from_the_start() {
     let db = Db::new().await;

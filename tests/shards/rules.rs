@@ -254,7 +254,7 @@ async fn a_pop_through_a_router_gives_each_job_a_lease_of_its_own() {
     let router = setup.session().await;
     let queue = queue_of(&router, 1, "each").await;
     router.run(&format!("SELECT queen.push_many('{queue}', ARRAY['1', '2', '3']::jsonb[])")).await;
-    let pop = format!("queen.pop('{queue}', batch => 3, lease_each => true)");
+    let pop = format!("queen.pop_each('{queue}', batch => 3)");
     let leases = router.rows(&format!("SELECT DISTINCT lease_id FROM {pop}")).await;
     assert_eq!(leases.len(), 3);
     for lease in leases.into_iter().flatten().flatten() {

@@ -161,6 +161,11 @@ def fill_replays(db, facts):
     db.rows(f"SET queen.encryption_keys = '{TEST_KEY}'")
 
 
+def has_overlap(db):
+    """benches/upgrade.py also fills the last release."""
+    return db.one("SELECT extversion <> '0.2.0' FROM pg_extension WHERE extname = 'queen'")
+
+
 def fill_hole(db):
     """Lets a push fail after a later one has committed. The commit of the first waits to empty a temporary table."""
     db.push("jobs.hole", "Default", "before", 1)
@@ -181,11 +186,14 @@ def fill_hole(db):
 
 def fill_jobs(db, facts):
     with db.as_tenant(JOBS_TENANT):
-        db.configure("jobs.options", **OPTIONS)
+        db.configure(
+            "jobs.options", **{k: v for k, v in OPTIONS.items() if k != "overlappingPushes" or has_overlap(db)}
+        )
         fill_schedules(db)
         fill_work(db, facts)
         db.rows("SELECT queen.maintain()")
         fill_replays(db, facts)
         fill_timers(db)
-        fill_hole(db)
+        if has_overlap(db):
+            fill_hole(db)
         db.rows("SELECT queen.record_counts()")

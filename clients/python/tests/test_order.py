@@ -84,9 +84,9 @@ async def test_a_worker_warns_once_if_it_cannot_check_its_queues(
     assert caplog.text.count(f"cannot set up or check its queues ({queue})") == warnings
 
 
-@pytest.mark.parametrize(("places", "taken", "pops"), [(1, 1, 1), (2, 2, 2), (1000, 3, 4)])
+@pytest.mark.parametrize(("places", "taken"), [(1, 1), (2, 2), (1000, 3)])
 def test_taking_one_by_one_stops_when_the_places_are_full_or_the_queue_is_empty(
-    database: psycopg.Connection, queue: str, places: int, taken: int, pops: int
+    database: psycopg.Connection, queue: str, places: int, taken: int
 ) -> None:
     database.execute("SET queen.default_parallel = 'default'")
     for n in range(3):
@@ -96,7 +96,7 @@ def test_taking_one_by_one_stops_when_the_places_are_full_or_the_queue_is_empty(
         arguments = {"queue": queue, "group": "g", "lease": 60, "places": places, "lock_timeout": "0"}
         rows = database.execute(TAKE_ONE_BY_ONE, arguments)
         assert len({Message(*row).lease_id for row in rows}) == taken
-        assert value(database, "SELECT calls FROM pg_stat_xact_user_functions WHERE funcname = 'pop'") == pops
+        assert value(database, "SELECT sum(calls) FROM pg_stat_xact_user_functions WHERE funcname ~ '^pop'") == 1
 
 
 async def test_an_ordered_worker_keeps_the_order_through_more_deferrals_than_deliveries(

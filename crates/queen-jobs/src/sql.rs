@@ -87,11 +87,12 @@ SELECT concat(json_build_object(
 
 /// Returns the statement that takes messages from any partitions of the queue.
 fn take_statement(request: &Take<'_>) -> String {
+    let (function, partitions) =
+        if request.has_own_leases { ("pop_each", "") } else { ("pop", "max_partitions => 0,") };
     format!(
-        "{MESSAGE} FROM queen.pop($1::json ->> 'queue', $1::json ->> 'group', batch => ($1::json ->> 'places')::int,
-                                  max_partitions => 0, lease_seconds => ($1::json ->> 'lease')::int,
-                                  subscription_mode => 'all', jsonb_payload => false, lease_each => {}) m",
-        request.has_own_leases
+        "{MESSAGE} FROM queen.{function}($1::json ->> 'queue', $1::json ->> 'group', batch => ($1::json ->> 'places')::int,
+                                  {partitions} lease_seconds => ($1::json ->> 'lease')::int,
+                                  subscription_mode => 'all', jsonb_payload => false) m"
     )
 }
 

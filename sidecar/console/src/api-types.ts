@@ -2201,6 +2201,7 @@ export interface PlannedReplay {
     planId: string | null
     planned: number
     otherGroups: OtherGroups
+    conflatingGroups?: OtherGroups
     heldElsewhere: number
     queues: {
         queue: string
@@ -2385,8 +2386,11 @@ export interface LiveStatus {
             | "similar_names"
             | "no_retention"
             | "retention_behind"
+            | "retention_held"
+            | "abandoned_wait"
         queue?: string | null
         group?: string | null
+        partition?: string
         count?: number
         since?: string | null
         text?: string | null

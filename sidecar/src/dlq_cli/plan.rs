@@ -4,7 +4,7 @@ use crate::dlq_cli::arguments::{Ids, all_ids, ids};
 use crate::dlq_cli::filter::{Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
-use crate::dlq_cli::plan_steps::{other_groups, paused_groups, summary};
+use crate::dlq_cli::plan_steps::{conflating_groups, other_groups, paused_groups, summary};
 use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{short, table};
@@ -187,7 +187,7 @@ impl Plan {
                  --keep-order skips these dead letters\n"
             );
         }
-        if let Some(groups) = other_groups(plan) {
+        for groups in other_groups(plan).into_iter().chain(conflating_groups(plan)) {
             output += &format!("{groups}\n");
         }
         if let Some(hash) = plan["repairHash"].as_str() {

@@ -177,14 +177,20 @@ pub fn summary(status: &Value) -> String {
 
 /// Names the groups that get messages of a plan, although the dead letters are another group's.
 pub fn other_groups(plan: &Value) -> Option<String> {
-    let others = &plan["otherGroups"];
+    list_groups("other groups also get the messages, even if they have processed them", &plan["otherGroups"])
+}
+
+pub fn conflating_groups(plan: &Value) -> Option<String> {
+    list_groups("groups with conflation get these old messages after the newest ones", &plan["conflatingGroups"])
+}
+
+fn list_groups(intro: &str, others: &Value) -> Option<String> {
     let named = |group: &Value| format!("{} of {}", name(&group["consumerGroup"]), name(&group["queue"]));
     let names: Vec<String> = rows(others, "sample").iter().map(named).collect();
     let more = match count(others, "count").saturating_sub(names.len() as u64) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let intro = "other groups also get the messages, even if they have processed them";
     (!names.is_empty()).then(|| format!("{intro}: {}{more}", names.join(", ")))
 }
 

@@ -10,7 +10,8 @@
 -- Tables: All tables of schema queen (deleted from); queen.dlq_event (written).
 -- Locks: The timers, then the queue, then its cursors, then its partitions, in ascending order, until the transaction
 --        ends. The call waits for running pops, acks, pushes and maintenance of the queue, and new pushes, pops and acks
---        wait for the call.
+--        wait for the call. If it has to wait, it lets go after half of deadlock_timeout and begins again, so that they do not
+--        fail. After 30 seconds of that, it waits longer each time.
 CREATE FUNCTION queen.drop_queue(queue text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -5,9 +5,9 @@
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
 -- delivers them to many consumers at once, in any order. See docs/concepts.md#ordered-and-parallel-partitions.
 --
--- All messages of a call share one lease, unless lease_each is set. Those that are not acknowledged when it expires are delivered again, with a
--- higher delivery_attempt, but never while the transaction of the pop is open. A call returns at most about 64 MiB, and
--- ends its batch before a transaction id that the batch already has in that partition.
+-- All messages of a call share one lease (see queen.pop_each). Those that are not acknowledged when it expires are
+-- delivered again, with a higher delivery_attempt, but never while the transaction of the pop is open. A call returns at
+-- most about 64 MiB, and ends its batch before a transaction id that the batch already has in that partition.
 --
 -- A pop leaves a message to the next one if the calling statement cannot see its transaction, so a join finds the data
 -- that was committed with it. With REPEATABLE READ or SERIALIZABLE, that holds only if the pop is the transaction's first
@@ -31,6 +31,8 @@
 -- completed or becomes a dead letter, the older ones are skipped; until then the views count them. After a failure, the
 -- group gets whichever message is the newest by then. Completing an older message settles it and those before it, and
 -- keeps the lease.
+-- A newer message begins without failures. A replayed dead letter hides no message: the group gets the newest one first, and
+-- the older, replayed one after it. A later push replaces a replay that still waits, like any other message.
 --
 -- Arguments:
 --   queue              Queue name: 1 to 255 characters, not blank, no control characters.
@@ -51,9 +53,6 @@
 --   conflation         If true, a new group conflates. Later pops cannot change that, unless the group has so far read
 --                      or was moved only in named, ordered partitions. A group that queen.seek has created for all
 --                      partitions does not conflate. Not for __QUEUE_MODE__, nor with auto_ack.
---   lease_each         If true, each message gets a lease of its own, as from single pops. Then several connections can
---                      acknowledge the messages at the same time. Commit the pop before they do. An ordered partition gives
---                      one message unless auto_ack is set, and max_partitions does not apply.
 -- Result: The messages, partition by partition. No rows if no message can be delivered now.
 -- Errors: QN001 (invalid name); 22023 (batch below 1, lease_seconds out of range, unknown subscription_mode, or
 --         conflation for __QUEUE_MODE__ or with auto_ack); 22007 (invalid subscription_from); QN010 (a message is
@@ -77,12 +76,11 @@ CREATE FUNCTION queen.pop(
     subscription_mode text DEFAULT NULL,
     subscription_from text DEFAULT NULL,
     jsonb_payload boolean DEFAULT true,
-    conflation boolean DEFAULT NULL,
-    lease_each boolean DEFAULT false
+    conflation boolean DEFAULT NULL
 )
     RETURNS SETOF queen.message
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
     AS 'MODULE_PATHNAME', 'queen_pop';
 
-REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean, boolean) TO queen_consumer;
+REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;

@@ -6,7 +6,7 @@
 --
 -- The log has every replay, repair, discard and deletion of dead letters, every pause, seek and drop of a group,
 -- dropped queues, cancelled messages, and changes of options for dead letters or retention. No role can change or
--- delete an entry. For the actions, see docs/guides/dead-letters.md#the-audit-log.
+-- delete an entry, but routine ones can expire. For the actions, see docs/guides/dead-letters.md#the-audit-log.
 --
 -- Arguments:
 --   queue         Return only entries of this queue. If a replay plan covers several queues, its entries are returned

@@ -2,9 +2,13 @@
 --
 -- The kinds of problems under attention are:
 -- - held_back: background work waits for a restore, or this is a logical subscriber; text has cause and remedy.
--- - no_worker_slot: no background worker can start, because all max_worker_processes are in use.
+-- - no_worker_slot: no background worker can start, because all max_worker_processes are in use, or the database
+--   is a template.
 -- - retention_behind: a round of housekeeping that was due more than 5 minutes ago has begun, but not ended; since is
 --   when it was due.
+-- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
+--   not settled them or an earlier one. Also partition and offset of such a message.
+-- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - invalid_keys: the encryption keys cannot be used; text has the cause.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook.
@@ -33,7 +37,7 @@
 -- Result: {"at", "totals", "attention", "groups", "more"}.
 --         - totals: {"queues", "waiting", "inProgress", "deadLetters", "stored", "settled"}. The counts of messages are
 --           those of the slowest consumer group in each partition. stored and settled count all messages since the
---           partitions were created, so the differences between two calls are the messages that were pushed and
+--           queues were created, so the differences between two calls are the messages that were pushed and
 --           processed in between.
 --         - attention: a list of {"kind", "queue", "group", "count", "since", "text", ...} with at most 10 items of
 --           each kind, but up to 50 plans.
@@ -118,13 +122,27 @@ BEGIN
          UNION ALL
         SELECT 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
          UNION ALL
-        SELECT 6, m.due_at, json_build_object(
-                   'kind', 'retention_behind', 'since', m.due_at,
+        SELECT 6, m.next_at, json_build_object(
+                   'kind', 'retention_behind', 'since', m.next_at,
                    'text', 'Retention is more than 5 minutes behind, so expired messages take up disk space. If your scheduler '
                            'calls queen.run_maintenance, call it more often, or with a larger max_ms.')
-          FROM queen.maintenance_progress m
-         WHERE m.spent > 0 AND m.due_at < now - interval '5 minutes'
-           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off'
+          FROM queen.maintenance m WHERE m.behind > interval '5 minutes'
+         UNION ALL
+        (SELECT 6, NULL::timestamptz, json_build_object(
+                    'kind', 'retention_held', 'queue', h.queue, 'group', h."group", 'count', h.messages,
+                    'partition', h.partition, 'offset', h."offset",
+                    'text', format('Retention keeps %s old messages of queue %s, because group %s has not settled offset %s of '
+                                   'partition %s. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it.',
+                                   h.messages, h.queue, h."group", h."offset", h.partition))
+           FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
+          WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        (SELECT 10, min(w.at), json_build_object(
+                    'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
+                    'text', format('A consumer has waited for group %s of queue %s, which has never popped. If the name was a '
+                                   'mistake, call queen.drop_consumer_group.', w.consumer_group, w.queue))
+           FROM queen.first_wait w WHERE w.tenant = me
+          GROUP BY w.queue, w.consumer_group HAVING max(w.at) < now - interval '25 hours' ORDER BY min(w.at) LIMIT 10)
          UNION ALL
         SELECT 10, NULL::timestamptz, json_build_object(
                    'kind', 'lost_hints', 'count', m.lost_hints,

@@ -1,9 +1,9 @@
--- Part of the table dlq_event: refuses to change or delete entries of the audit log.
+-- Part of the table dlq_event: refuses to change entries of the audit log, or to delete any but expired ones.
 --
 -- The trigger also affects the extension's owner and functions, and fires even if session_replication_role is replica.
--- Only a superuser can drop the trigger.
+-- Only a superuser can drop the trigger. With queen.audit_log_days, the trigger in may_expire.sql decides about each row.
 --
--- Errors: The function always raises 42501.
+-- Errors: 42501.
 -- Example: DELETE FROM queen.dlq_event;  -- is refused
 -- Tables: None.
 -- Locks: None.
@@ -11,8 +11,8 @@ CREATE FUNCTION queen.dlq_event_refuse()
     RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
-    AS $$
-BEGIN
+    AS $$BEGIN IF (TG_OP, TG_LEVEL) = ('DELETE', 'STATEMENT') AND current_setting('queen.audit_log_days', true) <> '0'
+                  AND current_setting('session_replication_role') <> 'replica' THEN RETURN NULL; END IF;
     RAISE EXCEPTION 'the audit log of dead letters is append-only' USING ERRCODE = 'insufficient_privilege';
 END
 $$;

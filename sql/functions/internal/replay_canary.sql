@@ -34,6 +34,9 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
                (p.settled >= i.at_offset
+                -- Housekeeping removes the partition only when it is empty, and the plan has ended.
+                OR NOT EXISTS (SELECT FROM queen.partition t WHERE t.partition_id = i.to_partition_id)
+                   AND (SELECT l.ended_at IS NOT NULL FROM queen.replay_plan l WHERE l.plan_id = $1)
                 -- A parallel partition settles its messages in any order.
                 OR p.is_parallel AND p.passed >= i.at_offset AND (p.unconfirmed @> i.at_offset) IS NOT TRUE
                    AND NOT EXISTS (SELECT FROM queen.delivery d

@@ -11,7 +11,8 @@
 -- Example: SELECT queen.maintain();
 -- Tables: queen.segment, queen.trimmed, queen.transaction_id, queen.cursor, queen.ready, queen.dropped_duplicate
 --         (written, deleted from).
--- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open.
+-- Locks: Pushes, pops and acks never wait for the call, even if its transaction stays open. Only a partition
+--        whose retry pause the call has ended stays locked for its group.
 CREATE FUNCTION queen.maintain()
     RETURNS jsonb
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 10000

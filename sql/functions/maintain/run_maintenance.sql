@@ -3,7 +3,8 @@
 -- It does only the work that is due. Background workers and the sidecar do the same, so call it in a loop only if
 -- neither runs. All callers share one schedule: they process all queues and tenants every 30 seconds, or less often if
 -- the search takes longer than 1.5 seconds. A round goes on until it has deleted all expired messages. It does nothing
--- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes partitions without messages.
+-- if queen.automatic_maintenance is off. Unlike queen.maintain, it also removes empty partitions that nothing needs
+-- (docs/guides/operate.md#housekeeping).
 --
 -- Arguments:
 --   max_ms  Return after this many milliseconds, or earlier if there is no more work.
@@ -12,7 +13,7 @@
 -- Errors: 25001 (inside a transaction block, or called by a function); 22023 (max_ms is negative).
 -- Example: CALL queen.run_maintenance();
 -- Tables: The same as in queen.maintain; queen.maintenance_progress (updated).
--- Locks: A push to a partition without messages may wait for the current step, which takes at most about 300 ms.
+-- Locks: A push to a partition without messages may wait for the current step, which takes at most about 250 ms.
 CREATE PROCEDURE queen.run_maintenance(max_ms int DEFAULT 1000, INOUT result jsonb DEFAULT NULL)
     LANGUAGE c
     AS 'MODULE_PATHNAME', 'queen_run_maintenance';

@@ -41,13 +41,15 @@
 --                 encrypted if the dead letter, its queue or the destination is. If no key can be used for that, it keeps
 --                 only the hash. For a redacted dead letter, it is encrypted if the server has a key.
 -- Result: {"planId", "planned", "heldElsewhere", "queues": [{"queue", "records", "needsApproval"}], "needsApproval",
---         "digest", "expiresAt", "repairHash", "otherGroups", "sample"}.
+--         "digest", "expiresAt", "repairHash", "otherGroups", "conflatingGroups", "sample"}.
 --         - planId: null for a dry run.
 --         - heldElsewhere: how many dead letters are also in another plan that has not ended. The first plan replays
 --           them, and the other counts them as gone.
 --         - repairHash: the SHA-256 of repair in hex, or null.
 --         - otherGroups: {"count", "sample"}, the groups that also get messages of the plan, even if they have processed
 --           the originals; see queen.process_once. The sample has up to 20, as {"queue", "consumerGroup"}.
+--         - conflatingGroups: in the same form, the groups with conflation that get messages of the plan. Each gets the
+--           newest message of the partition first, if it has not yet, and the older, replayed one after it.
 --         - sample: up to 5 dead letters. payloadText is the payload as pushed, and payload its form as jsonb, if it
 --           has one. Both are null above 8 KiB, and for an encrypted payload.
 --         - overtaken: only for a dry run, {"count", "checked", "sample"}. The sample has up to 5, with the number of
@@ -219,7 +221,7 @@ BEGIN
         'heldElsewhere', held, 'queues', queues,
         'needsApproval', plan.needs_approval, 'digest', plan.digest, 'expiresAt', plan.expires_at,
         'repairHash', plan.repair_hash, 'otherGroups', queen.replay_other_groups(me, plan.sources, plan.to_queue),
-        'sample', sample) || coalesce(late, '{}');
+        'conflatingGroups', queen.replay_conflating_groups(me, plan.sources, plan.to_queue), 'sample', sample) || coalesce(late, '{}');
 END
 $$;
 

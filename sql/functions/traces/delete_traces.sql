@@ -1,7 +1,6 @@
 -- Deletes trace events that are older than the interval. Returns their number.
 --
--- queen never deletes trace events by itself, not even when their queue is dropped. Call this function regularly, for
--- example from cron.
+-- Trace events outlive their messages and their queue. Housekeeping deletes them only if queen.trace_days is set.
 --
 -- Arguments:
 --   older_than  Minimum age of the trace events that are deleted.

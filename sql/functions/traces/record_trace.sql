@@ -1,6 +1,7 @@
 -- Records a trace event about a message, for example a processing step. Returns the id of the event.
 --
--- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces deletes
+-- The event is stored with the transaction, and outlives its message and its queue: only queen.delete_traces or
+-- queen.trace_days deletes
 -- it. The call does not check that the message exists.
 --
 -- Arguments:

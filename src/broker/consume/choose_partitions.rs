@@ -12,6 +12,7 @@ use crate::broker::position::Consumer;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, Guard};
 use crate::pg::clock;
+use crate::pg::hint_times;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED};
@@ -24,6 +25,8 @@ use queen_core::options::Interface;
 
 /// Number of partitions per query when a pop checks all partitions of a queue.
 const SWEEP_PAGE: usize = 256;
+/// How often a pop that finds nothing reads the delivery hints at most.
+const MAX_LOOKS: usize = 4;
 
 /// Logs a warning and lets the pop continue with other partitions if `e` reports damaged messages or an unsupported
 /// storage format. Returns the error `e` unchanged if it is not about unreadable messages.
@@ -265,7 +268,21 @@ impl Search<'_> {
         self.within_limit(queue, group, |pop| pop.by_priority(queue, group, priorities))
     }
 
+    /// A concurrent pop may replace a hint behind the back of a scan. So if the pop has found nothing while another session
+    /// has written a hint, it looks again.
     fn follow_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
+        let passed_before = passed.hints.len();
+        for _ in 0..MAX_LOOKS {
+            passed.hints.truncate(passed_before);
+            let has_changed = hint_times::watch(group.gid, || self.follow_due_hints(queue, group, passed))?;
+            if !self.found.is_empty() || self.is_complete() || !has_changed {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn follow_due_hints(&mut self, queue: &Queue, group: &Subscription, passed: &mut PassedOver) -> Result<()> {
         let tables = self.tables;
         // The partitions that this pop has dealt with, and whether it has given each a hint that makes others needless.
         let mut handled: HashMap<i64, bool> = HashMap::default();
@@ -369,7 +386,7 @@ impl Search<'_> {
     ) -> Result<()> {
         let tables = self.tables;
         if !delivery_hints::remove_followed(tables, hint) {
-            return Ok(());
+            return self.sweep_beside_other(queue, group, after, passed);
         }
         delivery_hints::sweep_after_change(tables, queue, group);
         loop {

@@ -30,7 +30,7 @@ pub struct Wait {
 #[derive(Clone)]
 pub struct WatchedQueue {
     pub name: String,
-    qid: i64,
+    pub qid: i64,
     /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
     at: Option<i64>,
     has_group: bool,
@@ -87,7 +87,7 @@ impl Wait {
     /// Returns the queues in which the group may find a message, or none if the time is up. `known_qids` save a lookup,
     /// and may be outdated.
     pub fn until_ready(&self, commits: &Commits, known_qids: &[i64]) -> Result<Vec<WatchedQueue>> {
-        let mut next_timer = i64::MAX;
+        let (mut next_timer, is_served) = (i64::MAX, schedule::serves_this_database());
         // The queues whose changes wake this backend.
         let mut registered = known_qids.to_vec();
         let mut waiter = Waiter::new(&registered, &self.group);
@@ -96,7 +96,7 @@ impl Wait {
         let mut quiet: Option<Quiet> = None;
         loop {
             // Without background workers, waiting consumers store the scheduled messages that are due.
-            if schedule::has_launcher() && settings::background_worker() && !schedule::lacks_worker_slot() {
+            if is_served && settings::background_worker() && !schedule::lacks_worker_slot() {
                 next_timer = i64::MAX;
             } else if next_timer == i64::MAX || next_timer <= clock::now() {
                 next_timer = fire_timers(commits, self.tenant);
@@ -152,7 +152,8 @@ impl Wait {
                 // A commit before this registration has not woken this backend, so look again before sleeping.
                 continue;
             }
-            let until = existing.iter().filter_map(|queue| queue.at).fold(self.end.min(next_timer), i64::min);
+            let due = waiter.watches_clock(existing.iter().filter_map(|queue| queue.at).min());
+            let until = due.unwrap_or(i64::MAX).min(self.end).min(next_timer);
             let mut sleep_ms = milliseconds_until(until);
             if existing.len() < self.queues.len() {
                 // The creation of a queue does not wake this backend.
@@ -176,7 +177,8 @@ impl Wait {
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
     fn check(&self) -> Result<Vec<WatchedQueue>> {
         let (tables, now) = (Tables::default(), clock::now());
-        let upto = (now + MAX_SLEEP_MS * 1000).min(self.end);
+        // A consumer that leaves before a message is due must know that, to wake another one in its place.
+        let upto = if self.end > now { now + MAX_SLEEP_MS * 1000 } else { self.end };
         let mut existing = Vec::new();
         for name in &self.queues {
             let queue = queue::find(&tables, self.tenant, name)?;

@@ -1,6 +1,7 @@
 //! Deletes dead letters. Each deletion of dead letters is recorded in the audit log.
 
 use crate::error::Result;
+use crate::pg::reserve;
 use crate::tables::dead_letter::{self, Page};
 use crate::tables::dead_letter_filter::Filter;
 use crate::tables::dlq_event;
@@ -43,6 +44,7 @@ pub fn one(tenant: u128, dlq_id: u128) -> i64 {
 
 /// Deletes the dead letters of a queue, or only those of one consumer group, and returns their number.
 pub fn of_queue(tenant: u128, queue: &str, group: Option<&str>) -> i64 {
+    reserve::release_if_full();
     let deleted = dead_letter::purge(tenant, queue, group);
     dlq_event::note("purged", None, Some(queue), &json!({"records": deleted, "consumerGroup": group}));
     deleted

@@ -1,5 +1,6 @@
 //! Files, shows, deletes and replays dead letters.
 
+mod batch;
 pub mod delete;
 pub mod file;
 pub mod plan;

@@ -1,16 +1,15 @@
 //! Replays lists of dead letters (replay plans) in batches.
 //! [`queen_core::replay_plan`] defines the states of a replay plan, and the steps that each state allows.
 
-use crate::broker::dead_letters::replay::{Destination, replay_and_keep};
+use crate::broker::dead_letters::batch;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::lock_timeout::{BACKGROUND_WORK, with_lock_timeout};
 use crate::pg::subtransaction::{Failure, attempt};
 use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::hold;
-use crate::tables::replay_item::{self, Outcome};
-use crate::tables::{dead_letter, planned_repair, replay_plan};
-use queen_core::replay_plan::{Plan, State, Step, is_temporary};
+use crate::tables::{planned_repair, replay_item, replay_plan};
+use queen_core::replay_plan::{Plan, State, Step};
 use queen_core::{id, limits};
 use serde_json::{Value, json};
 
@@ -121,9 +120,9 @@ fn run_batch(mut plan: Plan) -> Result<i32> {
         }
         return Ok(0);
     }
-    let size = plan.batch_size(now);
-    let next = replay_item::lock_next(&plan, size);
-    let outcomes = next.into_iter().map(|(n, dlq_id)| replay_one(&plan, n, dlq_id)).collect::<Result<Vec<_>>>()?;
+    let outcomes = batch::replay_next(&plan, plan.batch_size(now))?;
+    // An administrator may have deleted the items.
+    let size = if outcomes.is_empty() { plan.batch_size(now) } else { outcomes.len() as i32 };
     replay_item::save_outcomes(plan.id, &actor, &outcomes, now);
     plan.finish_batch(size, now, clock::now());
     match plan.state {
@@ -131,33 +130,4 @@ fn run_batch(mut plan: Plan) -> Result<i32> {
         state => replay_plan::save(&plan, &actor, &state.to_string(), json!({})),
     }
     Ok(size)
-}
-
-/// Replays the dead letter at position `n` of a replay plan. If the replay fails, only this replay is rolled back, and
-/// not the whole batch.
-fn replay_one(plan: &Plan, n: i32, dlq_id: u128) -> Result<Outcome> {
-    let to = Destination { queue: plan.to_queue.as_deref(), partition: plan.to_partition.as_deref() };
-    let outcome = |state, error, detail| Outcome { n, state, error, detail };
-    let replay = || -> Result<Outcome> {
-        to.check()?;
-        let Some(record) = dead_letter::lock(plan.tenant, dlq_id) else { return Ok(outcome("gone", None, None)) };
-        let Some(replayed) = replay_and_keep(&record, to, None)? else {
-            let error = "the payload of the dead letter is redacted, and retention has deleted the original message";
-            return Ok(outcome("refused", Some(error.to_owned()), None));
-        };
-        let state = if replayed.duplicate { "duplicate" } else { "moved" };
-        Ok(outcome(state, None, Some(replayed.lineage(&record))))
-    };
-    Ok(match attempt(replay) {
-        Ok(outcome) => outcome,
-        Err(Failure::Returned(e)) if e.kind == ErrorKind::InvalidKey => return Err(e),
-        Err(Failure::Raised { sqlstate, cause, .. }) if is_temporary(&sqlstate) => cause.rethrow(),
-        Err(Failure::Raised { sqlstate, message, .. }) => {
-            outcome("failed", Some(format!("{sqlstate} {message}")), None)
-        }
-        Err(Failure::Returned(e)) => {
-            let state = if e.kind == ErrorKind::ApprovalRequired { "refused" } else { "failed" };
-            outcome(state, Some(format!("{} {}", e.kind.sqlstate(), e.message)), None)
-        }
-    })
 }

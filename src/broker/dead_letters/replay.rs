@@ -134,7 +134,7 @@ fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaire
 pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
     let replayed = replay(record, to, repaired)?;
     if replayed.as_ref().is_some_and(|replayed| !replayed.duplicate) {
-        dead_letter::set_replayed(record.id);
+        dead_letter::set_replayed(&[record.id]);
     }
     Ok(replayed)
 }
@@ -146,8 +146,44 @@ pub fn replay_and_keep(record: &Record, to: Destination<'_>, repaired: Option<&s
 /// the replay needs an approval and has none, and `EncryptionUnavailable` if an encryption key is missing.
 pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<Option<Replayed>> {
     let tables = Tables::default();
-    check_approval(&tables, record, to, repaired)?;
-    let original = replayable_payload(&tables, record)?;
+    let Some(mut prepared) = prepare(&tables, record, to, repaired)? else { return Ok(None) };
+    append_all(&tables, &mut [&mut prepared])?;
+    Ok(Some(prepared.replayed))
+}
+
+/// A replay that has passed all checks. `replayed` is complete after [`append_all`].
+pub struct Prepared {
+    pub replayed: Replayed,
+    /// `None` for a duplicate.
+    push: Option<Push<'static>>,
+}
+
+impl Prepared {
+    pub fn bytes(&self) -> usize {
+        self.push.as_ref().map_or(0, |push| push.payload.len())
+    }
+}
+
+/// Appends the messages of several replays together.
+pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> {
+    let (pushes, results): (Vec<_>, Vec<_>) =
+        replays.iter_mut().filter_map(|one| Some((one.push.take()?, &mut one.replayed))).unzip();
+    for (pushed, replayed) in append(tables, &pushes, TransactionPhase::Running)?.into_iter().zip(results) {
+        (replayed.duplicate, replayed.partition_id) = (pushed.duplicate, pushed.partition_id);
+        (replayed.message_id, replayed.offset) = (pushed.message_id, pushed.offset);
+    }
+    Ok(())
+}
+
+/// The part of [`replay`] that changes nothing.
+pub fn prepare(
+    tables: &Tables,
+    record: &Record,
+    to: Destination<'_>,
+    repaired: Option<&str>,
+) -> Result<Option<Prepared>> {
+    check_approval(tables, record, to, repaired)?;
+    let original = replayable_payload(tables, record)?;
     let (payload, headers) = match (&original, repaired) {
         (Replayable::Payload(original), None) => (original.text.as_str(), original.headers.as_deref()),
         (Replayable::Payload(original), Some(payload)) => (payload, original.headers.as_deref()),
@@ -180,39 +216,29 @@ pub fn replay(record: &Record, to: Destination<'_>, repaired: Option<&str>) -> R
         offset: 0,
         hops,
     };
-    let there = queue::find(&tables, record.tenant, queue_name)?
+    let there = queue::find(tables, record.tenant, queue_name)?
         .filter(|queue| compatible_release::read().deduplicates_replays(&queue.options))
-        .and_then(|queue| partition::find(&tables, queue.qid, partition_name));
+        .and_then(|queue| partition::find(tables, queue.qid, partition_name));
     if let Some(partition) = there
-        && let Some(found) = find_message::find(&tables, partition.pid, &replayed.transaction_id)?.first()
+        && let Some(found) = find_message::find(tables, partition.pid, &replayed.transaction_id)?.first()
     {
         replayed.partition_id = partition.id;
         (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
-        return Ok(Some(replayed));
+        return Ok(Some(Prepared { replayed, push: None }));
     }
-    let pushed = append(
-        &tables,
-        &[Push {
-            tenant: record.tenant,
-            queue: Cow::Borrowed(queue_name),
-            partition: Cow::Borrowed(partition_name),
-            payload: Cow::Borrowed(payload),
-            transaction_id: Some(Cow::Borrowed(&replayed.transaction_id)),
-            unique_until: None,
-            trace_id: record.trace_id,
-            headers: Some(Cow::Borrowed(&headers)),
-            producer: record.producer.as_deref().map(Cow::Borrowed),
-            by_broker: true,
-            interface: Interface::Sql,
-            id: None,
-        }],
-        TransactionPhase::Running,
-    )?;
-    let pushed = pushed.first().ok_or_else(|| {
-        error(ErrorKind::Internal, "the dead letter was not replayed, because appending its message returned no result")
-    })?;
-    replayed.duplicate = pushed.duplicate;
-    replayed.partition_id = pushed.partition_id;
-    (replayed.message_id, replayed.offset) = (pushed.message_id, pushed.offset);
-    Ok(Some(replayed))
+    let push = Push {
+        tenant: record.tenant,
+        queue: Cow::Owned(replayed.queue.clone()),
+        partition: Cow::Owned(replayed.partition.clone()),
+        payload: Cow::Owned(payload.to_owned()),
+        transaction_id: Some(Cow::Owned(replayed.transaction_id.clone())),
+        unique_until: None,
+        trace_id: record.trace_id,
+        headers: Some(Cow::Owned(headers)),
+        producer: record.producer.clone().map(Cow::Owned),
+        by_broker: true,
+        interface: Interface::Sql,
+        id: None,
+    };
+    Ok(Some(Prepared { replayed, push: Some(push) }))
 }

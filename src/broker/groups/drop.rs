@@ -3,6 +3,7 @@
 use crate::broker::consume::delivery_hints;
 use crate::broker::position;
 use crate::error::Result;
+use crate::pg::reserve;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::subscription::{self, Subscription};
@@ -24,6 +25,7 @@ pub fn drop_group(
     only_queue: Option<&str>,
     remains: Remains,
 ) -> Result<i64> {
+    reserve::release_if_full();
     first_wait::remove(tables, tenant, only_queue, Some(group_name));
     let mut groups = Vec::new();
     for queue in queue::of_tenant(tables, tenant)? {

@@ -20,6 +20,7 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) -> Result<()> {
         return Ok(());
     }
     let since = clock::now() - i64::from(seconds) * 1_000_000 - activity::max_lag(queue);
+    first_wait::remove_idle(tables, queue.tenant, &queue.name, since);
     for group in subscription::of_queue(tables, queue.qid) {
         let gid = group.gid;
         group_activity::remove(tables, gid, 1);

@@ -112,8 +112,8 @@ pub fn group_is_needed(queue: &Queue, groups: &[Subscription]) -> Error {
 /// Records that a consumer waits for a group that does not exist. If the group's first pop asks for new messages only,
 /// it gets those since the first such wait. A transaction that cannot write records nothing.
 pub fn note_wait(tables: &Tables, tenant: u128, queue: &str, name: &str, at: i64) {
-    if name != QUEUE_MODE && transaction::may_write() && first_wait::find(tables, tenant, queue, name).is_none() {
-        first_wait::insert(tables, tenant, queue, name, at);
+    if name != QUEUE_MODE && transaction::may_write() {
+        first_wait::note(tables, tenant, queue, name, at);
     }
 }
 

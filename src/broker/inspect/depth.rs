@@ -2,12 +2,14 @@
 //! for a group when the group has processed it successfully, or it has failed for the last time.
 
 use crate::broker::inspect::behind::Backlog;
-use crate::broker::position::progress::{GroupProgress, SlowestGroup, StoredRange};
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::{GroupProgress, RestingCursors, SlowestGroup, StoredRange};
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
+use crate::tables::removed_messages;
 use crate::tables::subscription::{self, Subscription};
 use std::collections::BTreeSet;
 
@@ -26,7 +28,7 @@ pub struct Depth {
     pub oldest_unsettled_at: Option<i64>,
     pub leases: BTreeSet<u128>,
     pub leased_partitions: i64,
-    /// Number of messages that consumers have finished since the partitions were created.
+    /// Number of messages that consumers have finished since the queue was created.
     pub settled: i64,
     pub partitions_pending: i64,
     pub partitions_with_messages: i64,
@@ -60,55 +62,85 @@ impl Depth {
 
 /// Counts the messages of a queue by state for one consumer group. Ignores partitions that the group does not read.
 pub fn of_group(tables: &Tables, queue: &Queue, group: &Subscription) -> Result<Depth> {
-    let (now, mut depth) = (clock::now(), Depth::default());
-    each_partition(tables, queue, |partition, stored| {
-        if let Some(progress) = GroupProgress::read(tables, queue, group, partition, stored, now)? {
-            depth.add(tables, stored, &progress);
-        }
-        Ok(())
-    })?;
-    Ok(depth)
+    let (_, mut of_groups) = count(tables, queue, std::slice::from_ref(group), Wanted::Groups)?;
+    Ok(of_groups.pop().unwrap_or_default())
 }
 
 /// Counts the messages of a queue by state, using in each partition the progress of the consumer group that is furthest
 /// behind there ([`SlowestGroup`]).
 pub fn of_queue(tables: &Tables, queue: &Queue) -> Result<Depth> {
-    count(tables, queue, &subscription::of_queue(tables, queue.qid), |_, _, _| {})
+    Ok(count(tables, queue, &subscription::of_queue(tables, queue.qid), Wanted::Queue)?.0)
 }
 
 /// Counts the messages of a queue, both for the queue as a whole and for each of its consumer groups.
 pub fn of_queue_and_groups(tables: &Tables, queue: &Queue) -> Result<(Depth, Vec<(Subscription, Depth)>)> {
     let groups = subscription::of_queue(tables, queue.qid);
-    let mut depths: Vec<Depth> = groups.iter().map(|_| Depth::default()).collect();
-    let whole = count(tables, queue, &groups, |n, stored, progress| {
-        depths[n].add(tables, stored, progress);
-        depths[n].backlog.add(tables, queue, stored, progress);
-    })?;
+    let (whole, depths) = count(tables, queue, &groups, Wanted::All)?;
     Ok((whole, groups.into_iter().zip(depths).collect()))
 }
 
-/// Counts the messages of a queue by state, for the queue as a whole. Also passes each consumer group's progress in
-/// each partition that it reads to the callback `visit`, along with the group's index in the slice `groups`.
-fn count(
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    Queue,
+    Groups,
+    /// Both, and the backlogs of the groups.
+    All,
+}
+
+/// How often [`count`] begins again because housekeeping has removed partitions meanwhile.
+const RECOUNTS: usize = 2;
+/// Number of partitions whose cursors one index scan reads.
+const PAGE: usize = 256;
+
+/// Returns the depth of the queue, and that of each group.
+fn count(tables: &Tables, queue: &Queue, groups: &[Subscription], wanted: Wanted) -> Result<(Depth, Vec<Depth>)> {
+    let (mut removed, mut recounts) = (removed_messages::of_queue(tables, queue.qid), 0);
+    loop {
+        let (mut whole, mut of_groups) = count_partitions(tables, queue, groups, wanted)?;
+        let before = std::mem::replace(&mut removed, removed_messages::of_queue(tables, queue.qid));
+        if before == removed || recounts == RECOUNTS {
+            whole.settled += before;
+            let readers = of_groups.iter_mut().zip(groups).filter(|(_, group)| group.registered);
+            readers.for_each(|(depth, _)| depth.settled += before);
+            return Ok((whole, of_groups));
+        }
+        recounts += 1;
+    }
+}
+
+fn count_partitions(
     tables: &Tables,
     queue: &Queue,
     groups: &[Subscription],
-    mut visit: impl FnMut(usize, &mut StoredRange, &GroupProgress),
-) -> Result<Depth> {
-    let (now, mut depth) = (clock::now(), Depth::default());
-    each_partition(tables, queue, |partition, stored| {
-        let mut slowest = SlowestGroup::default();
-        for (n, group) in groups.iter().enumerate() {
-            if let Some(progress) = GroupProgress::read(tables, queue, group, partition, stored, now)? {
-                visit(n, stored, &progress);
+    wanted: Wanted,
+) -> Result<(Depth, Vec<Depth>)> {
+    let (now, mut whole) = (clock::now(), Depth::default());
+    let mut of_groups: Vec<Depth> = groups.iter().map(|_| Depth::default()).collect();
+    let mut page = partition::after(tables, queue.qid, 0, PAGE);
+    while let Some(last) = page.last() {
+        let resting: Vec<_> = groups.iter().map(|group| RestingCursors::read(tables, group, &page)).collect();
+        for partition in &page {
+            let (mut stored, mut slowest) = (StoredRange::read(tables, partition.pid), SlowestGroup::default());
+            for ((group, depth), resting) in groups.iter().zip(&mut of_groups).zip(&resting) {
+                let consumer = Consumer { tables, queue, partition, group };
+                let Some(progress) = resting.progress(&consumer, &stored, now)? else { continue };
+                if wanted != Wanted::Queue {
+                    depth.add(tables, &mut stored, &progress);
+                }
+                if wanted == Wanted::All {
+                    depth.backlog.add(tables, queue, &mut stored, &progress);
+                }
                 slowest.consider(group, progress);
             }
+            if wanted != Wanted::Groups {
+                let progress = slowest.progress(&stored);
+                whole.add(tables, &mut stored, &progress);
+            }
+            pgrx::check_for_interrupts!();
         }
-        let progress = slowest.progress(stored);
-        depth.add(tables, stored, &progress);
-        Ok(())
-    })?;
-    Ok(depth)
+        page = if page.len() == PAGE { partition::after(tables, queue.qid, last.pid, PAGE) } else { Vec::new() };
+    }
+    Ok((whole, of_groups))
 }
 
 /// Calls `visit` with each partition of a queue, sorted by the partitions' primary key (`pid`).

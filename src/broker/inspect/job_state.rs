@@ -83,7 +83,7 @@ fn in_queue(tables: &Tables, queue: &Queue, message_id: u128, name: &str) -> Res
         return Ok(if is_dead { JobState::Dead } else { JobState::Unknown });
     };
     let Some(group) = subscription::find(tables, queue.qid, name) else { return without_group(tables, queue, name) };
-    Ok(match (Consumer { tables, queue, partition: &partition, group: &group }).state_of(offset) {
+    Ok(match (Consumer { tables, queue, partition: &partition, group: &group }).delivery_state_of(offset) {
         State::Unsettled(delivery) if delivery.is_leased(clock::now()) => JobState::Running,
         State::Unsettled(_) | State::Unreceived => JobState::Waiting,
         State::Settled => {

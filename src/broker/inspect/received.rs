@@ -16,22 +16,21 @@ pub struct Received {
 
 pub fn of(consumer: &Consumer<'_>) -> Vec<Received> {
     let now = clock::now();
-    let Progress { unsettled, ordered, .. } = consumer.progress(now);
+    let Progress { mut unsettled, ordered, .. } = consumer.progress(now);
     if unsettled.is_empty() {
         return Vec::new();
     }
-    let mut first = segment::trimmed(consumer.tables, consumer.partition.pid) + 1;
-    if let Some(lease) =
-        ordered.as_ref().and_then(|cursor| cursor.live_lease(now)).filter(|_| consumer.group.conflation)
-    {
-        // A conflating group has got only the last message of its lease.
-        first = first.max(lease.batch_end);
+    let first = segment::trimmed(consumer.tables, consumer.partition.pid) + 1;
+    let failing = ordered.as_ref().map(|cursor| cursor.failing_offset(consumer.group.conflation));
+    if let Some(offset) = failing.filter(|_| consumer.group.conflation) {
+        // The messages before it are never delivered.
+        unsettled = vec![Delivery { first: offset, last: offset, ..unsettled[0] }];
     }
     let received = |mut delivery: Delivery| {
         let lease = delivery.lease.filter(|_| delivery.is_leased(now));
         if let (None, Some(cursor)) = (lease, &ordered) {
             // The later messages only wait behind the first one.
-            (delivery.first == cursor.committed + 1).then_some(())?;
+            (Some(delivery.first) == failing).then_some(())?;
             delivery.due_at = cursor.hinted_at().or(cursor.failing_since)?;
         }
         // Without any of these, a consumer has only released the messages, or a cancel has listed them.

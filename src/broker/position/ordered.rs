@@ -2,6 +2,7 @@
 
 use super::Consumer;
 use crate::pg::advisory_lock::Guard;
+use crate::pg::clock;
 use crate::pg::row::IfLocked;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::Delivery;
@@ -37,6 +38,20 @@ impl Consumer<'_> {
     pub fn blocked_upto(&self, now: i64) -> Option<i64> {
         let (gid, pid) = self.ids();
         (!self.may_share()).then(|| cursor::leased_upto(self.tables, gid, pid, now)).flatten()
+    }
+
+    /// Locks the cursor if it pauses for a message at `offset` or before. Never waits.
+    pub fn lock_pause_up_to(&self, offset: i64) -> Option<Cursor> {
+        let (gid, pid) = self.ids();
+        let is_pausing = |cursor: &Cursor| {
+            cursor.not_before.is_some_and(|end| end > clock::now())
+                && cursor.failing_offset(self.group.conflation) <= offset
+        };
+        cursor::newest(self.tables, gid, pid).filter(is_pausing)?;
+        match cursor::lock_unless(self.tables, gid, pid, IfLocked::Skip, |cursor| !is_pausing(cursor)) {
+            LockedCursor::Held(cursor) if is_pausing(&cursor) => Some(*cursor),
+            _ => None,
+        }
     }
 }
 

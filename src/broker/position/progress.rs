@@ -4,6 +4,7 @@
 //! Everything here describes committed state and this transaction's own work, so callers may delete or decide for good.
 
 mod due;
+mod resting;
 
 use super::{Consumer, Position, ordered, parallel};
 use crate::error::Result;
@@ -18,6 +19,7 @@ use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
 use crate::tables::{parallel_cursor, segment};
 pub use due::Due;
 use queen_core::ack::Lease;
+pub use resting::RestingCursors;
 
 pub struct Progress {
     /// The last offset that the group has received or skipped.
@@ -59,6 +61,26 @@ impl Consumer<'_> {
             Some(delivery) => State::Unsettled(delivery),
             None if offset > upto => State::Unreceived,
             None => State::Settled,
+        }
+    }
+
+    /// Like [`Self::state_of`], but tells what the group's consumers have got. The lease of a conflating group also covers
+    /// the messages that it skips, and its pause holds back all newer ones.
+    pub fn delivery_state_of(&self, offset: i64) -> State {
+        if !self.group.conflation {
+            return self.state_of(offset);
+        }
+        let now = clock::now();
+        let Progress { unsettled, ordered: Some(cursor), .. } = self.progress(now) else {
+            return self.state_of(offset);
+        };
+        let delivered = cursor.failing_offset(true);
+        match unsettled.first() {
+            _ if offset <= cursor.committed => State::Settled,
+            Some(&first) if offset == delivered || (offset > delivered && cursor.lease.is_none()) => {
+                State::Unsettled(Delivery { first: offset, last: offset, ..first })
+            }
+            _ => State::Unreceived,
         }
     }
 

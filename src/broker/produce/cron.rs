@@ -14,14 +14,16 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::advisory_lock::{Creation, Guard, lock};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::{clock, transaction, worker};
 use crate::settings;
-use crate::tables::cron::{self as table, Key, NextRun, Schedule};
+use crate::tables::cron::{self as table, IfExists, Key, NextRun, Schedule};
 use crate::tables::timer::Timer;
 use crate::tables::{dlq_event, partition, queue};
 use queen_core::cron::{self, Cron};
 use queen_core::{id, names};
 use serde_json::json;
+use std::cell::Cell;
+use std::time::Duration;
 
 const SECOND: i64 = 1_000_000;
 /// How long an ended schedule remembers its last run. A last run that is further ahead than this was made by a wrong
@@ -29,6 +31,8 @@ const SECOND: i64 = 1_000_000;
 const MEMORY: i64 = 86_400 * SECOND;
 /// Pause before the next attempt of a schedule that cannot compute its next time.
 const BROKEN_PAUSE: i64 = 10 * SECOND;
+/// How long a transaction waits for one that has changed other schedules.
+const PATIENCE: i64 = SECOND / 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Status {
@@ -57,17 +61,29 @@ pub fn declare(tables: &Tables, push: &Push<'_>, name: &str, cron: &Cron, runs: 
     if stored.as_ref() == Some(&wanted) && !transaction::old_snapshot() {
         return Ok((status, wanted.next_run_at));
     }
-    let stored = lock_for_change(key);
-    let (status, wanted) = declared(tables, stored.as_ref(), push, cron, runs)?;
-    if stored.as_ref() != Some(&wanted) {
-        write(key, &wanted);
+    loop {
+        let stored = lock_for_change(key);
+        let (status, wanted) = declared(tables, stored.as_ref(), push, cron, runs)?;
+        let if_exists = if stored.is_some() { IfExists::Replace } else { IfExists::Keep };
+        // Begin again if another transaction has created the schedule meanwhile.
+        if stored.as_ref() == Some(&wanted) || write(key, &wanted, if_exists) {
+            return Ok((status, wanted.next_run_at));
+        }
     }
-    Ok((status, wanted.next_run_at))
 }
 
-/// One lock covers all schedules of a tenant, so that transactions can declare them in any order.
+/// Locks the row of a schedule. Short transactions take turns for all schedules of the tenant, so that processes which
+/// start together can declare them in any order. A long one only delays the others by [`PATIENCE`].
 fn lock_for_change(key: Key<'_>) -> Option<Schedule> {
-    lock(Creation::Schedules(key.tenant), IfLocked::Wait);
+    thread_local! {
+        /// The start of the last transaction that has asked for its turn.
+        static ASKED_IN: Cell<i64> = const { Cell::new(0) };
+    }
+    let began = clock::transaction_start();
+    let end = clock::now() + if ASKED_IN.replace(began) == began { 0 } else { PATIENCE };
+    while !lock(Creation::Schedules(key.tenant), IfLocked::Skip) && clock::now() < end {
+        worker::sleep(Duration::from_millis(1));
+    }
     table::lock(key)
 }
 
@@ -156,7 +172,8 @@ fn sealed(tables: &Tables, push: &Push<'_>, stored: Option<&Schedule>) -> Result
     }
 }
 
-fn write(key: Key<'_>, schedule: &Schedule) {
+/// Returns whether it has written the row.
+fn write(key: Key<'_>, schedule: &Schedule, if_exists: IfExists) -> bool {
     let now = clock::now();
     let next = |due_at| NextRun {
         due_at,
@@ -164,19 +181,19 @@ fn write(key: Key<'_>, schedule: &Schedule) {
     };
     if schedule.has_ended() {
         let empty = Schedule { payload: "null".to_owned(), is_encrypted: false, headers: None, ..schedule.clone() };
-        table::put(key, &empty, &next(now + MEMORY));
+        table::put(key, &empty, &next(now + MEMORY), if_exists)
     } else {
         // A search for due timers may have passed an earlier time.
         let due_at = schedule.next_run_at.max(now);
-        table::put(key, schedule, &next(due_at));
         transaction::wake_worker_at(due_at);
+        table::put(key, schedule, &next(due_at), if_exists)
     }
 }
 
 /// Ends a schedule, and returns whether there was one.
 pub fn remove(key: Key<'_>) -> bool {
     let Some(schedule) = lock_for_change(key).filter(|schedule| !schedule.has_ended()) else { return false };
-    write(key, &Schedule { runs_left: Some(0), ..schedule });
+    write(key, &Schedule { runs_left: Some(0), ..schedule }, IfExists::Replace);
     dlq_event::note("schedule_removed", None, Some(key.queue), &json!({"name": key.name}));
     true
 }
@@ -262,7 +279,11 @@ fn judge_run(key: Key<'_>, time: i64) -> Verdict<'static> {
 /// Sets the next time of a schedule whose run `push` is stored as the message `message_id`.
 pub fn advance(tables: &Tables, run: Run<'_>, push: &Push<'_>, message_id: u128) -> Result<()> {
     let (payload, is_encrypted) = sealed(tables, push, Some(&run.after))?;
-    write(run.key, &Schedule { payload, is_encrypted, last_message_id: Some(message_id), ..run.after });
+    write(
+        run.key,
+        &Schedule { payload, is_encrypted, last_message_id: Some(message_id), ..run.after },
+        IfExists::Replace,
+    );
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use queen_core::envelope::KeyRing;
 pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[usize]) -> bool {
     let fits_a_timer = |push: &Push<'_>| push.id.is_some() && push.unique_until.is_none() && !push.by_broker;
     // A program that schedules nothing has no reason to run timers itself.
-    (schedule::has_launcher() && settings::background_worker() && settings::fire_timers())
+    (schedule::serves_this_database() && settings::background_worker() && settings::fire_timers())
         && queue.options.parallel.includes(&pushes[of_partition[0]].partition)
         && of_partition.iter().all(|&i| fits_a_timer(&pushes[i]))
 }

@@ -21,6 +21,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::hold;
+use crate::tables::queue::Queue;
 use crate::tables::timer::{self, NewTimer, Share, Timer};
 use crate::tables::{partition, queue};
 use queen_core::options::{Interface, QueueOptions};
@@ -76,33 +77,9 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     if let Some(key) = key {
         names::check_timer_key(key)?;
     }
-    let now = clock::now();
-    let due_at = deliver_at.max(now);
-    let horizon = settings::timer_horizon_days();
-    if due_at - now > i64::from(horizon) * 86_400_000_000 {
-        let message = format!("a message can be scheduled at most {horizon} days ahead (queen.timer_horizon_days)");
-        return Err(error(ErrorKind::TimerHorizonExceeded, message));
-    }
     let queue = queue::find(tables, push.tenant, &push.queue)?;
-    let sealer = queue.as_ref().map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten();
-    let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
-    let new = NewTimer {
-        tenant: push.tenant,
-        queue: &push.queue,
-        key,
-        partition: &push.partition,
-        // Any time before 2000 sorts first, and may be out of PostgreSQL's range.
-        deliver_at: deliver_at.max(0),
-        message_id: id::scheduled(clock::to_unix(due_at), partition::tag(&push.partition)),
-        transaction_id: push.transaction_id.as_deref(),
-        payload: sealed.as_deref().unwrap_or(&push.payload),
-        is_encrypted: sealed.is_some(),
-        headers: push.headers.as_deref(),
-        trace_id: push.trace_id,
-        producer: push.producer.as_deref(),
-        interface: push.interface,
-        now,
-    };
+    let checked = Checked::new(queue.as_ref(), push, deliver_at)?;
+    let (new, due_at) = (checked.row(push, key), checked.due_at());
     let seconds =
         queue.as_ref().map_or_else(|| QueueOptions::default().dedup_window_seconds, |q| q.options.dedup_window_seconds);
     let window = i64::from(seconds) * 1_000_000;
@@ -127,6 +104,85 @@ pub fn schedule(tables: &Tables, push: &Push<'_>, key: Option<&str>, deliver_at:
     let replaced = timer::put(&new);
     transaction::wake_worker_at(due_at);
     Ok(Scheduled { message_id: new.message_id, deliver_at: due_at, replaced, duplicate: false })
+}
+
+/// What a timer has beyond its push.
+struct Checked {
+    deliver_at: i64,
+    now: i64,
+    message_id: u128,
+    sealed: Option<String>,
+}
+
+impl Checked {
+    fn new(queue: Option<&Queue>, push: &Push<'_>, deliver_at: i64) -> Result<Self> {
+        let now = clock::now();
+        let (due_at, horizon) = (deliver_at.max(now), settings::timer_horizon_days());
+        if due_at - now > i64::from(horizon) * 86_400_000_000 {
+            let message = format!("a message can be scheduled at most {horizon} days ahead (queen.timer_horizon_days)");
+            return Err(error(ErrorKind::TimerHorizonExceeded, message));
+        }
+        let sealer = queue.map(|queue| encryption::sealer(&queue.name, &queue.options)).transpose()?.flatten();
+        let sealed = sealer.map(|ring| ring.encrypt(push.payload.as_bytes())).transpose()?;
+        let message_id = id::scheduled(clock::to_unix(due_at), partition::tag(&push.partition));
+        // Any time before 2000 sorts first, and may be out of PostgreSQL's range.
+        Ok(Checked { deliver_at: deliver_at.max(0), now, message_id, sealed })
+    }
+
+    fn due_at(&self) -> i64 {
+        self.deliver_at.max(self.now)
+    }
+
+    fn row<'a>(&'a self, push: &'a Push<'_>, key: Option<&'a str>) -> NewTimer<'a> {
+        NewTimer {
+            tenant: push.tenant,
+            queue: &push.queue,
+            key,
+            partition: &push.partition,
+            deliver_at: self.deliver_at,
+            message_id: self.message_id,
+            transaction_id: push.transaction_id.as_deref(),
+            payload: self.sealed.as_deref().unwrap_or(&push.payload),
+            is_encrypted: self.sealed.is_some(),
+            headers: push.headers.as_deref(),
+            trace_id: push.trace_id,
+            producer: push.producer.as_deref(),
+            interface: push.interface,
+            now: self.now,
+        }
+    }
+}
+
+/// Schedules messages that have neither a key nor a transaction id, many with one statement.
+#[derive(Default)]
+pub struct Unkeyed<'a> {
+    timers: Vec<(Push<'a>, Checked)>,
+    bytes: i64,
+}
+
+impl<'a> Unkeyed<'a> {
+    /// Returns the id of the message, which is scheduled after [`Self::write`] at the latest. Has the errors of
+    /// [`schedule`].
+    pub fn add(&mut self, tables: &Tables, push: Push<'a>, deliver_at: i64) -> Result<u128> {
+        let checked = Checked::new(queue::find(tables, push.tenant, &push.queue)?.as_ref(), &push, deliver_at)?;
+        if self.timers.len() == MAX_BATCH || self.bytes + push.payload.len() as i64 > MAX_BATCH_BYTES {
+            self.write();
+        }
+        transaction::wake_worker_at(checked.due_at());
+        let message_id = checked.message_id;
+        self.bytes += push.payload.len() as i64;
+        self.timers.push((push, checked));
+        Ok(message_id)
+    }
+
+    pub fn write(&mut self) {
+        let timers = std::mem::take(self).timers;
+        match &timers.iter().map(|(push, checked)| checked.row(push, None)).collect::<Vec<_>>()[..] {
+            [] => {}
+            [one] => _ = timer::put(one),
+            many => timer::insert_all(many),
+        }
+    }
 }
 
 /// The result of one operation that schedules or cancels a message.

@@ -4,6 +4,7 @@ use crate::broker::consume::delivery_hints;
 use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{Error, ErrorKind, Result, error};
+use crate::pg::reserve;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::queue::{self, Queue};
@@ -59,6 +60,9 @@ pub fn configure(
         ));
     }
     let setup = queue::setup(tables, &queue).after_configure(changes, mode, &queue.options, &options);
+    if options != *queue.options {
+        reserve::release_if_full();
+    }
     change(tables, &queue, &options, setup);
     Ok(options)
 }

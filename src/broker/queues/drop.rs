@@ -5,8 +5,9 @@ use crate::broker::groups::activity;
 use crate::broker::position;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::invalidation::queues_changed;
+use crate::pg::lock_timeout::yielding;
 use crate::pg::table::Tables;
-use crate::pg::{spi, transaction};
+use crate::pg::{reserve, spi, transaction};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{dead_letter, dlq_event, first_wait, partition, rate_window, subscription, timer};
 use queen_core::options::QueueOptions;
@@ -14,11 +15,17 @@ use queen_core::options::QueueOptions;
 /// Drops a queue with its messages, timers, groups and dead letters. Returns `false` if the queue does not exist and no
 /// timer is scheduled for it. Returns `InvalidArgument` in a REPEATABLE READ or SERIALIZABLE transaction, whose
 /// snapshot hides new messages.
-pub fn drop_queue(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
+pub fn drop_queue(tenant: u128, name: &str) -> Result<bool> {
     if transaction::old_snapshot() {
         let message = "drop_queue cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
         return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
     }
+    reserve::release_if_full();
+    // Workers lock leases, timers and partitions in any order.
+    yielding(|| drop_by_name(&Tables::default(), tenant, name))
+}
+
+fn drop_by_name(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
     // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that moves
     // a due message into the queue takes its locks in the same order.
     let had_timers = timer::delete_of_queue(tenant, name);
@@ -61,6 +68,7 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
             "DELETE FROM queen.segment s USING queen.partition p WHERE p.qid = $1 AND s.pid = p.pid",
             "DELETE FROM queen.transaction_id t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
             "DELETE FROM queen.trimmed t USING queen.partition p WHERE p.qid = $1 AND t.pid = p.pid",
+            "DELETE FROM queen.trimmed WHERE pid = -$1",
             "DELETE FROM queen.subscription WHERE qid = $1",
             "DELETE FROM queen.dropped_duplicate WHERE qid = $1",
             "DELETE FROM queen.partition WHERE qid = $1",
@@ -84,6 +92,6 @@ fn drop_locked(tables: &Tables, queue: &Queue) {
 fn delete(qid: i64, statements: &[&str]) {
     queues_changed();
     for statement in statements {
-        spi::execute("dropping a queue", statement, &[qid.into()]);
+        spi::execute_in_memory("dropping a queue", statement, &[qid.into()]);
     }
 }

@@ -8,13 +8,14 @@ use crate::broker::consume::{delivery_hints, lost_hints};
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
 use crate::broker::position;
+use crate::broker::queues::old_records;
 use crate::broker::queues::retention::{self, EmptyPartition, Removed};
 use crate::error::Result;
 use crate::pg::advisory_lock::{Creation, lock};
 use crate::pg::row::IfLocked;
 use crate::pg::subtransaction::attempt;
 use crate::pg::table::Tables;
-use crate::pg::{clock, spi};
+use crate::pg::{clock, reserve, spi};
 use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::Progress;
@@ -26,12 +27,12 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// Maintenance pauses at least this many times as long as it has searched for work, so that this uses at most 5% of a
 /// CPU core. Deleting does not count: its cost follows the traffic, and a budget for it would let the tables grow.
 const PAUSE_FACTOR: i64 = 20;
-/// Time after which a maintenance step stops, so that its transaction can commit.
+/// Time after which a step of a client's session stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
-/// Minimum time between two deletions of rows that queen's tables no longer need ([`tidy`]).
+/// Number of queues that a step visits between two looks at the clock, if they have no retention.
+const QUEUES_PER_TURN: usize = 16;
+/// Minimum time between two deletions of rows that queen's tables no longer need ([`TIDY`]).
 const TIDY_INTERVAL: Duration = Duration::from_secs(300);
-/// Number of entries of `queen.process_once` that one statement deletes.
-const PROCESSED_BATCH: i64 = 10_000;
 /// Time after which a session tries again to run maintenance, if another session is running it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,6 +44,11 @@ fn micros(duration: Duration) -> i64 {
 /// caller should wait before the next call, which is zero if more maintenance is due now. Does nothing if another
 /// session is running maintenance, if `queen.automatic_maintenance` is off, or during a [`hold`].
 pub fn step() -> Duration {
+    step_of(MAX_STEP)
+}
+
+/// Like [`step`], with another length.
+pub fn step_of(length: Duration) -> Duration {
     if !settings::automatic_maintenance() {
         return ROUND_INTERVAL;
     }
@@ -57,16 +63,16 @@ pub fn step() -> Duration {
     if hold::begin_work().is_err() {
         return hold::RETRY_INTERVAL;
     }
-    let until = began + micros(MAX_STEP);
+    let until = began + micros(length);
     let tidies = began - progress.tidied_at >= micros(TIDY_INTERVAL);
-    let has_passed_all = apply_retention(&mut progress, until) && (!tidies || forget_processed(&mut progress, until));
+    let has_passed_all = apply_retention(&mut progress, until) && (!tidies || tidy_until(&mut progress, until));
     if has_passed_all {
         (progress.qid, progress.pid) = (0, 0);
+        progress.held = std::mem::take(&mut progress.held_so_far);
         lost_hints::heal(&Tables::default(), None);
     }
     if has_passed_all && tidies {
-        tidy();
-        progress.tidied_at = began;
+        (progress.tidied_at, progress.tidied_parts) = (began, 0);
     }
     let now = clock::now();
     progress.spent += now - began;
@@ -95,20 +101,26 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     if !lock(Creation::Maintenance, IfLocked::Skip) {
         return Ok(None);
     }
+    reserve::release_if_full();
     let mut removed = Removed::default();
     for queue in queue::of_tenant(tables, tenant)? {
         idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
     lost_hints::heal(tables, Some(tenant));
-    let processed = std::iter::repeat_with(delete_processed).take_while(|&rows| rows > 0).sum();
-    Ok(Some((removed, Tidied { orphans: tidy(), processed })))
+    let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
+    Ok(Some((removed, Tidied { orphans: TIDY.iter().map(|part| part()).sum(), processed })))
 }
 
 /// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last
 /// queue, or `false` if it has to stop earlier, at the time `until`.
 fn apply_retention(progress: &mut Progress, until: i64) -> bool {
+    let mut queues = 0;
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
+        queues += 1;
+        if queues > QUEUES_PER_TURN && clock::now() >= until {
+            return false;
+        }
         if qid != progress.qid {
             (progress.qid, progress.pid) = (qid, 0);
         }
@@ -117,28 +129,41 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
         let applied = attempt(|| apply_retention_to(qid, progress.pid, until, &mut removed));
         progress.deleting += removed.took;
         progress.has_left_some |= removed.has_left_some;
+        removed.held.iter().for_each(|held| held.add_to(&mut progress.held_so_far));
         match applied {
             Ok(Some(pid)) => {
                 progress.pid = pid;
                 return false;
             }
             Ok(None) => {}
-            Err(failure) => warn_of_failure(qid, &failure.into_message()),
+            Err(failure) => {
+                warn_of_failure(qid, &failure.into_message());
+                reserve::release_if_full();
+            }
         }
         (progress.qid, progress.pid) = (qid + 1, 0);
     }
     true
 }
 
-/// Deletes the old entries of `queen.process_once`. Returns `false` if it has to stop at the time `until`.
-fn forget_processed(progress: &mut Progress, until: i64) -> bool {
+/// Deletes old records, and then does the parts of [`TIDY`]. Returns `false` if it has to stop at the time `until`.
+fn tidy_until(progress: &mut Progress, until: i64) -> bool {
     loop {
-        let began = clock::now();
-        if delete_processed() < PROCESSED_BATCH {
-            return true;
-        }
+        let (part, began) = (progress.tidied_parts as usize, clock::now());
+        let is_finished = match (old_records::KINDS.get(part), TIDY.get(part.wrapping_sub(old_records::KINDS.len()))) {
+            (Some(delete_some), _) => !delete_some().has_more,
+            (_, Some(tidy)) => {
+                tidy();
+                true
+            }
+            (None, None) => return true,
+        };
         let now = clock::now();
-        progress.deleting += now - began;
+        if is_finished {
+            progress.tidied_parts += 1;
+        } else {
+            progress.deleting += now - began;
+        }
         if now >= until {
             return false;
         }
@@ -169,36 +194,33 @@ pub struct Tidied {
     pub processed: i64,
 }
 
-/// Deletes outdated rows, such as those of dropped consumer groups and partitions. Merges counters that are stored in
-/// several rows (such as the number of a queue's duplicate pushes) into one row each. Ends expired replay plans.
-/// Returns the number of deleted rows of groups and partitions.
-fn tidy() -> i64 {
-    let orphans = delivery_hints::remove_orphans() + position::remove_unused_rows() + group_activity::remove_orphans();
-    rate_window::remove_unused(&Tables::default());
-    merge_counters();
-    dlq_tally::merge();
-    failed_attempt::remove_outdated();
-    worker_report::remove_old();
-    plan::tidy();
-    orphans
-}
+/// The ways to delete rows that nothing needs any more. Each returns how many rows of dropped groups and partitions it has
+/// deleted.
+const TIDY: [fn() -> i64; 6] = [
+    delivery_hints::remove_orphans,
+    position::remove_unused_rows,
+    group_activity::remove_orphans,
+    || {
+        failed_attempt::remove_outdated();
+        0
+    },
+    || {
+        dlq_tally::merge();
+        0
+    },
+    || {
+        rate_window::remove_unused(&Tables::default());
+        merge_counters();
+        worker_report::remove_old();
+        plan::tidy();
+        reserve::refill();
+        0
+    },
+];
 
 fn merge_counters() {
     let statement = "WITH many AS (SELECT qid FROM queen.dropped_duplicate GROUP BY qid HAVING count(*) > 1), \
               gone AS (DELETE FROM queen.dropped_duplicate d USING many m WHERE d.qid = m.qid RETURNING d.*) \
          INSERT INTO queen.dropped_duplicate SELECT qid, sum(pushes) FROM gone GROUP BY qid";
     spi::execute("merging counters", statement, &[]);
-}
-
-/// Deletes at most [`PROCESSED_BATCH`] of the old rows in which `queen.process_once` has recorded processed messages.
-fn delete_processed() -> i64 {
-    let statement = "DELETE FROM queen.processed_message m USING (SELECT tenant, consumer, message_id \
-           FROM queen.processed_message WHERE at < now() - make_interval(hours => 24 * $1) LIMIT $2) old \
-          WHERE m.tenant = old.tenant AND m.consumer = old.consumer AND m.message_id = old.message_id \
-            AND m.at < now() - make_interval(hours => 24 * $1)";
-    spi::execute(
-        "deleting processed messages",
-        statement,
-        &[settings::processed_message_days().into(), PROCESSED_BATCH.into()],
-    )
 }

@@ -1,27 +1,26 @@
 //! Retention: deletes the oldest messages of partitions according to the options of their queue. Messages that share a
 //! table row (a segment) are only deleted together.
-//!
-//! Also drops empty partitions, so that they do not pile up in queues with a partition per customer or job. If a client
-//! pushes to a dropped partition, the push creates a partition with the same name and a new id.
 
+use super::empty_partitions::Removals;
+use crate::broker::consume::delivery_hints;
 use crate::broker::inspect::late_ids;
 use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
 use crate::error::Result;
-use crate::pg::clock;
-use crate::pg::index_scan::Visibility;
-use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
 use crate::tables::{overlap, segment, subscription, transaction_id};
 use std::cell::LazyCell;
+use std::ops::Deref;
 
 /// Number of segments that [`trim`] deletes between two looks at the clock.
 const BATCH_SEGMENTS: usize = 1000;
 /// Time that a partition gets even if its turn comes at the end of a step, in microseconds.
-const SHORTEST_TURN: i64 = 100_000;
+const SHORTEST_TURN: i64 = 25_000;
 
 #[derive(Default)]
 pub struct Removed {
@@ -31,13 +30,14 @@ pub struct Removed {
     pub took: i64,
     /// Whether a partition's turn has ended before all its expired messages were deleted.
     pub has_left_some: bool,
+    /// What groups have kept `completedRetentionSeconds` from deleting.
+    pub held: Vec<Held>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EmptyPartition {
     Keep,
-    /// Drop the partition. The transaction that drops a partition must be short, because pushes to the partition wait
-    /// until the transaction ends.
+    /// Remove it, if [nothing needs it](super::empty_partitions).
     Drop,
 }
 
@@ -61,53 +61,72 @@ pub fn apply(
         return Ok(None);
     }
     let groups = subscription::of_queue(tables, queue.qid);
+    let (mut removals, mut stopped_at) = (Removals::default(), None);
     for partition in partition::all_after(tables, queue.qid, after) {
         let readers = LazyCell::new(|| Readers::of(tables, queue, &partition, &groups));
-        let passed = LazyCell::new(|| {
-            let settled = readers.all.iter().map(|reader| reader.progress(clock::now()).settled());
+        let slowest = LazyCell::new(|| {
+            let settled = readers.all.iter().map(|reader| (reader.progress(clock::now()).settled(), reader.group.gid));
             settled.min().filter(|_| readers.is_certain)
         });
         let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
         let is_expired = |head: &Head| {
             let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
             is_older(evict)
-                || (is_older(completed) && passed.is_some_and(|passed| head.end <= passed))
+                || (is_older(completed) && slowest.is_some_and(|(settled, _)| head.end <= settled))
                 || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
         };
         let turn_ends = until.map(|until| until.max(clock::now() + SHORTEST_TURN));
-        match trim(tables, &partition, is_expired, turn_ends, removed) {
+        let trimmed = trim(tables, &partition, is_expired, turn_ends, removed);
+        if age.or(evict).is_some() {
+            end_pauses_of_deleted(tables, &partition, &readers);
+        }
+        match trimmed {
             Trimmed::OutOfTime => removed.has_left_some = true,
-            Trimmed::WasEmpty if empty_partition == EmptyPartition::Drop => drop_empty(tables, &readers, &partition),
+            Trimmed::WasEmpty if empty_partition == EmptyPartition::Drop => {
+                removals.try_remove(tables, &readers, &partition);
+            }
+            Trimmed::UpTo(kept) => {
+                if let Some(limit) = completed.filter(|&limit| kept.created_at < limit)
+                    && let Some((settled, gid)) = *slowest
+                {
+                    let messages = overlap::offset_before(tables, partition.pid, limit) + 1 - kept.base;
+                    let offset = kept.base.max(settled + 1);
+                    Held { qid: queue.qid, gid, pid: partition.pid, offset, messages }.add_to(&mut removed.held);
+                }
+            }
             Trimmed::WasEmpty | Trimmed::Done => {}
         }
         pgrx::check_for_interrupts!();
         if until.is_some_and(|until| clock::now() >= until) {
-            return Ok(Some(partition.pid));
+            stopped_at = Some(partition.pid);
+            break;
         }
     }
-    Ok(None)
+    removals.finish(tables, queue.qid);
+    Ok(stopped_at)
 }
 
-/// Drops a partition without messages. Keeps the partition if another transaction is appending to it, or if a consumer
-/// still has a lease on messages that retention has deleted. The consumer groups' rows for a dropped partition, such as
-/// their cursors, remain until [`crate::broker::queues::maintenance`] deletes them.
-fn drop_empty(tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
-    let now = clock::now();
-    let mut unsettled = readers.all.iter().flat_map(|reader| reader.progress(now).unsettled);
-    if unsettled.any(|delivery| delivery.is_leased(now))
-        || !partition::exclude_appends(tables, partition, IfLocked::Skip)
-    {
+/// Lets the groups go on that wait in an ordered partition for the retry of a message which is deleted. A cursor that is
+/// locked now has its turn in the next round.
+fn end_pauses_of_deleted<'a>(tables: &Tables, partition: &Partition, readers: &impl Deref<Target = Readers<'a>>) {
+    let trimmed = segment::trimmed(tables, partition.pid);
+    if trimmed < 0 {
         return;
     }
-    // Check again that the partition is empty, because an append may have committed before this transaction locked the
-    // partition.
-    if segment::tail(tables, partition.pid, Visibility::CommittedNow).written_at.is_none() {
-        partition::remove_empty(tables, partition);
+    for reader in &readers.all {
+        if let Some(before) = reader.lock_pause_up_to(trimmed) {
+            let mut after = before.clone();
+            after.forget_failures();
+            delivery_hints::replace_cursor(reader, &before, &after);
+            transaction::wake_consumers(partition.qid);
+        }
     }
 }
 
 enum Trimmed {
     WasEmpty,
+    /// This segment has not expired, and is the first that stays.
+    UpTo(Head),
     Done,
     /// More segments may have expired.
     OutOfTime,
@@ -127,19 +146,24 @@ fn trim(
     segment::heads(tables, partition.pid, first, i64::MAX, |head| oldest.replace(head).is_some());
     match oldest {
         None => return Trimmed::WasEmpty,
-        Some(oldest) if !is_expired(&oldest) => return Trimmed::Done,
+        Some(oldest) if !is_expired(&oldest) => return Trimmed::UpTo(oldest),
         Some(_) => {}
     }
     let (mut next, end) = (first, overlap::settled_tail(tables, partition.pid).offset);
     let outcome = loop {
         let began = clock::now();
-        let mut expired = Vec::new();
+        let (mut expired, mut kept) = (Vec::new(), None);
         segment::heads(tables, partition.pid, next, end, |head| {
             let is_taken = expired.len() < BATCH_SEGMENTS && is_expired(&head);
-            expired.extend(is_taken.then_some(head));
+            if is_taken {
+                expired.push(head)
+            } else {
+                kept = Some(head)
+            }
             is_taken
         });
-        let Some(last) = expired.last() else { break Trimmed::Done };
+        let at_end = kept.map_or(Trimmed::Done, Trimmed::UpTo);
+        let Some(last) = expired.last() else { break at_end };
         if !partition::keep(tables, partition) {
             break Trimmed::Done;
         }
@@ -153,7 +177,7 @@ fn trim(
         let now = clock::now();
         removed.took += now - began;
         if expired.len() < BATCH_SEGMENTS {
-            break Trimmed::Done;
+            break at_end;
         }
         if until.is_some_and(|until| now >= until) {
             break Trimmed::OutOfTime;

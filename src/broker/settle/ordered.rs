@@ -52,7 +52,8 @@ pub(super) fn acks(
             failures.clone().filter(|(offset, ack)| *offset > cursor.committed && ack.status == Status::Failed);
         if let Some((_, ack)) = counted.min_by_key(|&(offset, _)| offset) {
             // The cursor counts the failure for the message that is delivered next.
-            failure::keep_error(consumer, settlement.cursor.committed + 1, settlement.cursor.retries, &ack, now);
+            let offset = cursor.failing_offset(consumer.group.conflation).max(settlement.cursor.committed + 1);
+            failure::keep_error(consumer, offset, settlement.cursor.retries, &ack, now);
         }
     }
     if let Some((offset, ack)) = failures.into_iter().find(|&(offset, _)| Some(offset) == settlement.dead_letter) {
@@ -97,10 +98,8 @@ fn store(consumer: &Consumer<'_>, before: &Cursor, settlement: &Settlement, dela
     delivery_hints::replace_cursor(consumer, before, &cursor);
     transaction::require_durable();
     if before.hinted_at().is_some() && cursor.lease.is_none() {
-        // Only one consumer can lease the partition, unless it becomes parallel now. All must learn when a delayed retry
-        // is due, because a single one might be busy then.
-        let wakes_all = cursor.not_before.is_some() || consumer.may_share();
-        transaction::wake_some_consumers(consumer.queue.qid, if wakes_all { usize::MAX } else { 1 });
+        // Only one consumer can lease the partition, unless it becomes parallel now.
+        transaction::wake_some_consumers(consumer.queue.qid, if consumer.may_share() { usize::MAX } else { 1 });
     }
 }
 

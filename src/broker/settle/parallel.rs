@@ -172,8 +172,13 @@ fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
         delivery_hints::unpark(consumer);
     }
     if has_limit(consumer.queue) {
-        transaction::wake_consumers(consumer.queue.qid);
+        wake_for(consumer, delivery);
     }
+}
+
+/// Wakes a consumer for each message of the delivery.
+fn wake_for(consumer: &Consumer<'_>, delivery: &Delivery) {
+    transaction::wake_some_consumers(consumer.queue.qid, (delivery.last - delivery.first + 1) as usize);
 }
 
 fn has_limit(queue: &Queue) -> bool {
@@ -182,8 +187,8 @@ fn has_limit(queue: &Queue) -> bool {
 
 pub(super) fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery_hints::store_delivery(consumer, delivery);
-    // Even if it is due later, waiting consumers must shorten their sleep.
-    transaction::wake_consumers(consumer.queue.qid);
+    // Even if it is due later, a waiting consumer must shorten its sleep.
+    wake_for(consumer, delivery);
 }
 
 /// Answers a consumer that acknowledges a message which it has not leased.

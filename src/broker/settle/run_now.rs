@@ -96,7 +96,7 @@ fn check_survives_deduplication(tables: &Tables, tenant: u128, queue: &str, mess
 
 fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
     loop {
-        let delivery = match consumer.state_of(offset) {
+        let delivery = match consumer.delivery_state_of(offset) {
             State::Settled => return Outcome::Done,
             State::Unsettled(delivery) if delivery.is_leased(clock::now()) => return Outcome::Running,
             State::Unsettled(delivery) if delivery.due_at > clock::now() => delivery,
@@ -127,7 +127,9 @@ fn end_parallel_pause(consumer: &Consumer<'_>, delivery: &Delivery, offset: i64)
 fn end_ordered_pause(consumer: &Consumer<'_>, offset: i64) -> bool {
     let Position::Ordered(before) = consumer.lock_for_ack() else { return false };
     let now = clock::now();
-    let is_pausing = before.committed + 1 == offset && before.not_before.is_some_and(|end| end > now);
+    let (conflates, failing) = (consumer.group.conflation, before.failing_offset(consumer.group.conflation));
+    let is_held_back = offset == failing || (conflates && offset > failing);
+    let is_pausing = is_held_back && before.not_before.is_some_and(|end| end > now);
     if is_pausing {
         let mut after = before.clone();
         after.not_before = Some(now);

@@ -22,14 +22,12 @@ SELECT message_id, partition_id, "offset", transaction_id, lease_id, queue, payl
        (date_part('epoch', clock_timestamp()) * 1000)::bigint"""
 
 _POP_ARGUMENTS = """
-%(queue)s, %(group)s, max_partitions => 0, lease_seconds => %(lease)s, subscription_mode => 'all',
+%(queue)s, %(group)s, batch => %(places)s, lease_seconds => %(lease)s, subscription_mode => 'all',
 jsonb_payload => false"""
 
-TAKE = f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, batch => %(places)s) WHERE {_LOCK_TIMEOUT}"
+TAKE = f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, max_partitions => 0) WHERE {_LOCK_TIMEOUT}"
 
-TAKE_ONE_BY_ONE = (
-    f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, batch => %(places)s, lease_each => true) WHERE {_LOCK_TIMEOUT}"
-)
+TAKE_ONE_BY_ONE = f"{_MESSAGE} FROM queen.pop_each({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
 
 SETTLE = f"SELECT index FROM queen.ack_batch(%(items)s::json, %(group)s) WHERE NOT success AND {_LOCK_TIMEOUT}"
 

@@ -81,7 +81,7 @@ queue_options! {
         audit: Audit::Values, effect: NEEDS_RETENTION;
 
     /// Deletes older messages that every group has consumed, and none without a group. Messages stored together go
-    /// together. 0 means never.
+    /// together, and one that is not settled keeps all later ones of its partition. 0 means never.
     "completedRetentionSeconds" => completed_retention_seconds: i32 = 0, NOT_NEGATIVE, Storage,
         audit: Audit::Values, effect: NEEDS_RETENTION;
 

@@ -109,6 +109,7 @@ function describe(item: Attention): { color: string; title: string; detail: Comp
         }
         case "no_reader": return { color: "hold", title: `No consumer group reads ${queue}`, detail: <>{waiting}</>, action: look }
         case "no_retention": return { color: "hold", title: `Nothing deletes the processed messages of ${queue}`, detail: text, action: look }
+        case "retention_held": return { color: "hold", title: `Old messages of ${queue} cannot be deleted`, detail: text, action: look }
         case "push_maintenance": return { color: "hold", title: "Push maintenance is on", detail: "New messages are kept in files and stored when it ends." }
         case "pop_maintenance": return { color: "hold", title: "Pop maintenance is on", detail: "Consumers get no messages." }
         case "buffer_failed": return { color: "dead", title: "Messages from push maintenance could not be stored", detail: text }

@@ -1,12 +1,24 @@
 import type { PlanStatus } from "../api.ts"
 import { groupName, number, visibleName } from "../format.ts"
 
-/** Warns that a replay also reaches groups whose dead letters these are not. */
-export function OtherGroups({ of }: { of: PlanStatus["otherGroups"] }) {
-    if (!of?.count) return null
+type Groups = PlanStatus["otherGroups"] | undefined
+
+function Names({ of }: { of: NonNullable<Groups> }) {
     const names = of.sample.map(({ queue, consumerGroup }) => `${groupName(consumerGroup)} (${visibleName(queue)})`).join(", ")
+    return <><b>{names}</b>{of.count > of.sample.length && ` and ${number(of.count - of.sample.length)} more`}</>
+}
+
+/** Warns that a replay also reaches groups whose dead letters these are not. */
+export function OtherGroups({ of }: { of: Groups }) {
+    if (!of?.count) return null
     return <p class="hold">
-        Also delivered to <b>{names}</b>{of.count > of.sample.length && ` and ${number(of.count - of.sample.length)} more`},
+        Also delivered to <Names of={of} />,
         even if already processed there. A consumer can skip it with <code>process_once</code>.
     </p>
+}
+
+/** Warns that a group which wants only the newest message gets an older one last. */
+export function ConflatingGroups({ of }: { of: Groups }) {
+    if (!of?.count) return null
+    return <p class="hold">With conflation, <Names of={of} /> will get these old messages after the newest ones.</p>
 }

@@ -9,7 +9,7 @@ import { sample } from "../sample.ts"
 import { trimmed, typedDecimal, typedInteger } from "../typed.ts"
 import { Link, Problem } from "./basics.tsx"
 import { CopyAs } from "./copy-as.tsx"
-import { OtherGroups } from "./other-groups.tsx"
+import { ConflatingGroups, OtherGroups } from "./other-groups.tsx"
 
 const TYPING_PAUSE = 400
 
@@ -104,6 +104,7 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
         {first > 0 && first < planned && <p>{number(first)} {first === 1 ? "goes" : "go"} first. Then the replay stops until a person continues it.</p>}
         <p>{needsApproval ? "Another person has to approve it." : "Nothing moves before you start it."}</p>
         <OtherGroups of={result.otherGroups} />
+        <ConflatingGroups of={result.conflatingGroups} />
         <Effect of={result} />
         {overtaken?.count > 0 && <details>
             <summary class="hold">The order changes: {orderOf(result)}</summary>

@@ -25,6 +25,10 @@ pub(super) fn claim(
     if cursor.is_own_lease() {
         return Ok(Claim::nothing(Revisit::Soon));
     }
+    let former_end = cursor.hinted_at();
+    if cursor.retries > 0 && segment::trimmed(tables, cursor.pid) >= cursor.failing_offset(group.conflation) {
+        cursor.forget_failures();
+    }
     let mut range = Range {
         failures: cursor.retries,
         failing_since: cursor.failing_since,
@@ -36,7 +40,7 @@ pub(super) fn claim(
     } else {
         reader.in_order(&mut range, &mut request.budget)
     };
-    let (former_end, after) = (cursor.hinted_at(), range.after);
+    let Range { after, failures, failing_since, .. } = range;
     let has_filed = after > cursor.committed;
     if has_filed {
         cursor.skip_to(after);
@@ -44,6 +48,7 @@ pub(super) fn claim(
     (cursor.lease, cursor.not_before) = (None, None);
     let delayed_until = match read {
         Ok(Deliverable::Messages(found)) => {
+            (cursor.retries, cursor.failing_since) = (failures, failing_since);
             let batch = lease(consumer, cursor, found, request, now, |cursor, written_at| match found_by {
                 FoundBy::Hint(due, _) => delivery_hints::replace_claimed_cursor(tables, cursor, due),
                 _ => delivery_hints::replace_found_cursor(consumer, former_end, cursor, written_at),

@@ -1,5 +1,6 @@
 //! Reads the messages that a pop can deliver from a range of offsets. Both engines use it.
 
+mod newest;
 mod undeliverable;
 
 use crate::broker::consume::delivery_hints::{WINDOW_FULL, due_at};
@@ -10,7 +11,7 @@ use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
 use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::tables::overlap::{self, Gap};
-use crate::tables::segment::{self, Head};
+use crate::tables::segment;
 use queen_core::delivery_counts::DeliveryCounts;
 use queen_core::lease_keys::LeaseKeys;
 use std::cell::LazyCell;
@@ -213,6 +214,10 @@ impl<'a> Reader<'a> {
             if let Some(time) = gathered_until(self.consumer, range.after, found.written_at, self.now) {
                 return Ok(Deliverable::Later(time));
             }
+            // The failures belong to a message that conflation has replaced.
+            if self.consumer.group.conflation && range.counts.attempts_of(found.first) == 0 {
+                (range.failures, range.failing_since) = (0, None);
+            }
             match self.file_undeliverable(range, &mut found)? {
                 Next::Deliver => break found,
                 Next::ReadOn => {}
@@ -287,45 +292,6 @@ impl<'a> Reader<'a> {
         };
         let (first, last, written_at) = (from, newest.end.min(last), oldest.created_at);
         Ok(Deliverable::Messages(Messages { segments, bytes, first, last, leased_after: first - 1, written_at }))
-    }
-
-    /// Reads only up to the first open append, so no message can appear later below the one that this returns.
-    fn last(&self, Offsets { from, .. }: Offsets, budget: &mut Budget) -> Result<Deliverable> {
-        let (tables, pid, now) = (self.consumer.tables, self.consumer.partition.pid, self.now);
-        let tail = overlap::settled_tail(tables, pid);
-        let oldest =
-            tail.written_at.filter(|_| tail.offset >= from).and_then(|_| segment::at_or_before(tables, pid, from));
-        // The caller passes a hole, so that the lease begins with a message.
-        let is_in_hole =
-            |before: &Head| before.end < from && matches!(overlap::gap_at(tables, pid, from), Gap::Hole(_));
-        let Some(oldest) = oldest.filter(|oldest| !is_in_hole(oldest)) else { return Ok(Deliverable::Nothing) };
-        let delay = i64::from(self.consumer.queue.options.delayed_processing) * 1_000_000;
-        let invisible = if delay > 0 { segment::first_since_upto(tables, pid, now - delay + 1, tail) } else { None };
-        let mut last = invisible.map_or(tail.offset, |base| base - 1);
-        if last < from {
-            return Ok(Deliverable::Later(oldest.created_at + delay));
-        }
-        let mut without_message = Deliverable::Nothing;
-        let stored = loop {
-            // Retention may just have deleted the message, and `last` may lie in a hole.
-            match segment::stored_at_or_before(tables, pid, last).filter(|stored| stored.end() >= from) {
-                Some(stored) if budget.caller.sees(stored.origin) => break stored,
-                Some(stored) => (last, without_message) = (stored.base - 1, Deliverable::Uncommitted(now)),
-                None => return Ok(without_message),
-            }
-        };
-        let last = stored.end();
-        // The skipped segments are not read.
-        budget.has_met_overlap = true;
-        budget.unflushed.add(stored.origin);
-        let segment = segment_cache::single(&stored, last)?;
-        let bytes = segment.check()?;
-        if budget.exact_bytes && budget.has_messages && bytes > budget.bytes {
-            budget.is_full = true;
-            return Ok(Deliverable::Later(now));
-        }
-        let (segments, written_at) = (vec![segment], oldest.created_at);
-        Ok(Deliverable::Messages(Messages { segments, bytes, first: last, last, leased_after: from - 1, written_at }))
     }
 }
 

@@ -8,10 +8,10 @@ async fn each_message_has_its_own_lease_and_an_ordered_partition_gives_one() {
     let db = Db::new().await;
     db.push_to("q", "one", "a b c").await;
     db.push_to("q", "two", "d").await;
-    let pop = "SELECT count(*), count(DISTINCT lease_id) FROM queen.pop('q', batch => 3, lease_each => true)";
+    let pop = "SELECT count(*), count(DISTINCT lease_id) FROM queen.pop_each('q', batch => 3)";
     assert_eq!(db.rows(pop).await, by_engine("2|2", "3|3"));
     assert_eq!(db.rows(pop).await, by_engine("0|0", "1|1"));
-    assert_eq!(db.sqlstate("SELECT queen.pop('q', batch => 0, lease_each => true)").await, "22023");
+    assert_eq!(db.sqlstate("SELECT queen.pop_each('q', batch => 0)").await, "22023");
 }
 
 #[queen_tests::on_parallel_engine]
@@ -19,7 +19,7 @@ async fn an_open_acknowledgment_does_not_hold_up_that_of_the_next_message() {
     let db = Db::new().await;
     db.push("q", "a b").await;
     let acks = "SELECT format('SELECT success FROM queen.ack(%L, %L, lease_id => %L)', partition_id, transaction_id, lease_id)";
-    let acks = db.rows(&format!("{acks} FROM queen.pop('q', batch => 2, lease_each => true)")).await;
+    let acks = db.rows(&format!("{acks} FROM queen.pop_each('q', batch => 2)")).await;
     let (first, second) = acks.split_once('\n').expect("two messages");
     let other = db.session().await;
     other.run(&format!("BEGIN; {first}")).await;
@@ -31,6 +31,6 @@ async fn an_open_acknowledgment_does_not_hold_up_that_of_the_next_message() {
 async fn the_limit_of_bytes_holds_for_the_whole_call() {
     let db = Db::new().await;
     db.run("SELECT count(queen.push('q', to_jsonb(repeat('x', 10000000)))) FROM generate_series(1, 9)").await;
-    let pop = "SELECT count(*) FROM queen.pop('q', batch => 9, lease_each => true, jsonb_payload => false)";
+    let pop = "SELECT count(*) FROM queen.pop_each('q', batch => 9, jsonb_payload => false)";
     assert_eq!(db.rows(pop).await, "7");
 }

@@ -1,0 +1,55 @@
+//! Removes empty partitions, so that they do not pile up in queues with a partition per customer or order. The next push
+//! creates the partition again, with a new id.
+//!
+//! **A removal must change no answer.** So a partition stays while anything knows it by its id, and its queue takes over
+//! its count of messages.
+
+use crate::broker::position::progress::Readers;
+use crate::pg::clock;
+use crate::pg::index_scan::Visibility;
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::tables::partition::{self, Partition};
+use crate::tables::{dead_letter, removed_messages, replay_item, segment};
+use std::cell::OnceCell;
+use std::collections::HashSet;
+
+/// The removals of one queue in one transaction. That must be short, because pushes to a removed partition wait for it.
+#[derive(Default)]
+pub struct Removals {
+    canary_partitions: OnceCell<HashSet<u128>>,
+    messages: i64,
+}
+
+impl Removals {
+    /// Removes a partition without messages, unless it is needed or another transaction is appending to it. Its cursors
+    /// remain until [`super::maintenance`] deletes them.
+    pub fn try_remove(&mut self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) {
+        if self.is_needed(tables, readers, partition) || !partition::exclude_appends(tables, partition, IfLocked::Skip)
+        {
+            return;
+        }
+        // An append may have committed before the lock.
+        let tail = segment::tail(tables, partition.pid, Visibility::CommittedNow);
+        if tail.written_at.is_none() {
+            self.messages += tail.offset + 1;
+            partition::remove_empty(tables, partition);
+        }
+    }
+
+    fn is_needed(&self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) -> bool {
+        let now = clock::now();
+        // Only its cursor says that a group which pops by name reads this partition.
+        readers.all.iter().any(|reader| !reader.group.registered)
+            || dead_letter::any_of_partition(tables, partition.id)
+            || readers.all.iter().flat_map(|reader| reader.progress(now).unsettled).any(|one| one.is_leased(now))
+            || self.canary_partitions.get_or_init(replay_item::partitions_of_open_canaries).contains(&partition.id)
+    }
+
+    /// Adds the counts of the removed partitions to their queue.
+    pub fn finish(self, tables: &Tables, qid: i64) {
+        if self.messages > 0 {
+            removed_messages::add(tables, qid, self.messages);
+        }
+    }
+}

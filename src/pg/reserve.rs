@@ -1,0 +1,123 @@
+//! Keeps a way out of a full disk. The calls that free space need some themselves, for the audit log and for a changed
+//! option, and so does the vacuum after them. They get it from the table `queen.reserve`, which has nothing but pages.
+#![allow(unsafe_code)]
+
+use super::spi;
+use pgrx::pg_sys::{self, BlockNumber, ForkNumber, LOCKMODE, Oid, Relation};
+use std::ffi::c_char;
+
+/// The size of the whole reserve, as in the install script.
+const PAGES: BlockNumber = 256;
+/// What one call needs at most.
+const ROOM: u64 = 24;
+/// The reserve is filled again only if so many pages are free.
+const PLENTY: u64 = 4 * PAGES as u64;
+/// Vacuum finds no free page in a smaller index, which thus needs no map.
+const SMALL_INDEX: BlockNumber = 4;
+
+unsafe extern "C-unwind" {
+    fn GetDatabasePath(database: Oid, tablespace: Oid) -> *mut c_char;
+    fn RelationTruncate(relation: Relation, blocks: BlockNumber);
+}
+
+/// If the disk is full, frees room for the caller's rows. Also adds the pages that vacuum will need, before pushes can take
+/// the room. Nothing of this is undone by a rollback.
+pub fn release_if_full() {
+    if !super::transaction::may_write() {
+        return;
+    }
+    let Some(reserve) = find().filter(|&reserve| free_pages(reserve) < ROOM) else { return };
+    let statement = "WITH own AS (SELECT oid, reltoastrelid FROM pg_class \
+                                   WHERE relnamespace = 'queen'::regnamespace AND relkind = 'r' AND oid <> $1), \
+              heap (oid) AS (SELECT oid FROM own UNION ALL SELECT reltoastrelid FROM own) \
+         SELECT oid FROM pg_class WHERE oid IN (TABLE heap UNION ALL SELECT indexrelid FROM pg_index WHERE indrelid IN (TABLE heap)) \
+          ORDER BY pg_relation_size(oid) DESC";
+    let relations = spi::select("listing tables", statement, &[reserve.into()], |row| row[1].value::<Oid>());
+    for relation in relations.into_iter().flatten() {
+        // Leave half of the reserve to the calls.
+        if make_room(reserve, PAGES / 2) {
+            extend_maps(relation);
+        }
+    }
+    make_room(reserve, 0);
+}
+
+/// Fills the reserve again if the disk has room.
+pub fn refill() {
+    if find().is_some_and(|reserve| free_pages(reserve) >= PLENTY) {
+        let statement = "INSERT INTO queen.reserve SELECT repeat('.', 500) \
+              FROM generate_series(pg_relation_size('queen.reserve') / 8192 + 1, $1)";
+        spi::execute("filling the reserve", statement, &[i64::from(PAGES).into()]);
+    }
+}
+
+fn find() -> Option<Oid> {
+    // SAFETY: both functions only read the catalog.
+    let oid =
+        unsafe { pg_sys::get_relname_relid(c"reserve".as_ptr(), pg_sys::get_namespace_oid(c"queen".as_ptr(), false)) };
+    (oid != Oid::INVALID).then_some(oid)
+}
+
+/// Returns the free space of the file system that has the relation. If that is unknown, it counts as plenty.
+#[allow(clippy::useless_conversion, reason = "the fields have other types on other systems")]
+fn free_pages(relation: Oid) -> u64 {
+    // SAFETY: the path is relative to the data folder, which is the working directory. `statvfs` fills the whole struct.
+    unsafe {
+        let own = pg_sys::get_rel_tablespace(relation);
+        let tablespace = if own == Oid::INVALID { pg_sys::MyDatabaseTableSpace } else { own };
+        let path = pg_sys::ffi::pg_guard_ffi_boundary(|| GetDatabasePath(pg_sys::MyDatabaseId, tablespace));
+        let mut disk: libc::statvfs = std::mem::zeroed();
+        let is_known = libc::statvfs(path, &mut disk) == 0 && disk.f_blocks > 0;
+        pg_sys::pfree(path.cast());
+        let bytes = u64::from(disk.f_bavail).saturating_mul(u64::from(disk.f_frsize));
+        if is_known { bytes / u64::from(pg_sys::BLCKSZ) } else { u64::MAX }
+    }
+}
+
+/// Shortens the reserve until [`ROOM`] is free, but not below `keep` pages. Returns whether there is that much room.
+fn make_room(reserve: Oid, keep: BlockNumber) -> bool {
+    let missing = ROOM.saturating_sub(free_pages(reserve)) as BlockNumber;
+    if missing > 0 {
+        // SAFETY: the relation is open, and has the lock that a truncation needs. No row of it is ever read.
+        with_relation(reserve, pg_sys::AccessExclusiveLock, |table, pages| unsafe {
+            if pages > keep {
+                pg_sys::ffi::pg_guard_ffi_boundary(|| RelationTruncate(table, pages.saturating_sub(missing).max(keep)));
+            }
+        });
+    }
+    free_pages(reserve) >= ROOM
+}
+
+/// Makes the free space map and the visibility map cover the whole relation.
+fn extend_maps(oid: Oid) {
+    // SAFETY: the relation is open and locked as for an insert, which makes the same calls. The map of free space is only
+    // a hint, and gets the value that it has.
+    with_relation(oid, pg_sys::RowExclusiveLock, |relation, pages| unsafe {
+        let is_index = (*(*relation).rd_rel).relkind as u8 == pg_sys::RELKIND_INDEX;
+        if pages == 0 || (is_index && pages < SMALL_INDEX) {
+            return;
+        }
+        pg_sys::RecordPageWithFreeSpace(relation, pages - 1, pg_sys::GetRecordedFreeSpace(relation, pages - 1));
+        if !is_index {
+            let mut buffer = pg_sys::InvalidBuffer as pg_sys::Buffer;
+            pg_sys::visibilitymap_pin(relation, pages - 1, &mut buffer);
+            pg_sys::ReleaseBuffer(buffer);
+        }
+    });
+}
+
+/// Calls `work` with the relation and its number of pages, unless it is dropped or another session's lock is in the way.
+fn with_relation(oid: Oid, mode: u32, work: impl FnOnce(Relation, BlockNumber)) {
+    // SAFETY: the relation is locked while it is open. After an error, PostgreSQL closes and unlocks it.
+    unsafe {
+        if !pg_sys::ConditionalLockRelationOid(oid, mode as LOCKMODE) {
+            return;
+        }
+        let relation = pg_sys::try_relation_open(oid, pg_sys::NoLock as LOCKMODE);
+        if !relation.is_null() {
+            work(relation, pg_sys::RelationGetNumberOfBlocksInFork(relation, ForkNumber::MAIN_FORKNUM));
+            pg_sys::relation_close(relation, pg_sys::NoLock as LOCKMODE);
+        }
+        pg_sys::UnlockRelationOid(oid, mode as LOCKMODE);
+    }
+}
