@@ -43,7 +43,7 @@ const WIDE: Theme = Theme {
 const NARROW: Theme = Theme { queues: &["a"], partitions: &["Default"], groups: &["g"], calm: 12, ..WIDE };
 
 /// A seed has the theme at its remainder. Adding a theme thus changes all histories.
-pub const THEMES: [Theme; 14] = [
+pub const THEMES: [Theme; 16] = [
     WIDE,
     Theme { name: "ordered", queues: &["a"], options: &[("parallel", &[NONE])], calm: 5, ..WIDE },
     Theme {
@@ -156,6 +156,25 @@ pub const THEMES: [Theme; 14] = [
         groups: &["g", "g", "g", NEWEST],
         options: &[("rateLimit", &["2", "5", "9"]), ("ratePeriodSeconds", &["1", "1", "1", "3600"])],
         phrases: &["push_many push_many 1:begin 1:pop pop pop 1:commit sleep pop"],
+        ..NARROW
+    },
+    Theme {
+        name: "empty partitions",
+        partitions: &["Default", "one", "two"],
+        groups: &["g", "g", BY_NAME],
+        options: &[("retentionSeconds", &["1"]), ("completedRetentionSeconds", &["0", "1"]), ("leaseTime", &["1"])],
+        weights: &[("run_maintenance", 20), ("consume", 60), ("begin", 15), ("configure", 3), ("pop_each", 0)],
+        phrases: &[
+            "push push consume consume reject sleep run_maintenance push pop",
+            "push fail_one sleep maintain push pop",
+        ],
+        ..NARROW
+    },
+    Theme {
+        name: "replays for a conflating group",
+        groups: &[NEWEST, NEWEST, NEWEST, "g"],
+        weights: &[("replay_one", 40), ("replay_plan", 10), ("nack", 80), ("run_now", 40), ("pop_each", 0)],
+        phrases: &["push reject push replay_one consume consume", "push reject push reject push replay_plan pop"],
         ..NARROW
     },
 ];

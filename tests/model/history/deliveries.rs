@@ -91,9 +91,10 @@ impl History {
             id = place.partition_id,
             group = place.group
         ));
-        // A conflating group has skipped all but the last.
-        let skipped = if state.group_at(place).conflates { rows.len().saturating_sub(1) } else { 0 };
-        rows[skipped..].iter().map(|row| row["o"].number()).collect()
+        let mut offsets: Vec<i64> = rows.iter().map(|row| row["o"].number()).collect();
+        // A conflating group has skipped those before the last that is no replay.
+        let newest = offsets.iter().rposition(|&offset| !state.partition(place).message(offset).is_replay());
+        offsets.split_off(newest.filter(|_| state.group_at(place).conflates).unwrap_or(0))
     }
 
     fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
@@ -165,17 +166,27 @@ impl History {
         lease: Option<Lease>,
     ) {
         let (partition, conflates) = (state.partition(place), state.group_at(place).conflates);
-        ensure!(!position.failures.is_pausing(self.now).is_sure(), "early: {place} pauses after a failure");
+        let is_early = position.failures.is_pausing(self.now).is_sure() && !state.has_lost_next(place);
+        ensure!(!is_early, "early: {place} pauses after a failure");
         let offsets: Vec<i64> = taken.keys().copied().collect();
         let first = position.unsettled(partition)[0].offset;
         if conflates {
             let delay = state.options(place.queue).duration("delayedProcessing").unwrap_or(0);
-            let newer = partition.since(offsets[offsets.len() - 1] + 1).first();
+            let newer = partition.since(offsets[offsets.len() - 1] + 1).iter().find(|newer| !newer.is_replay());
             let is_newest = newer.is_none_or(|newer| newer.stored_at + delay >= self.now.earliest);
             ensure!(is_newest && taken.values().flatten().count() <= 1, "{offsets:?} is not the newest of {place}");
+            let is_hiding = partition.message(offsets[0]).is_replay() && offsets[0] != first;
+            ensure!(!is_hiding, "lost: the replay at offset {} of {place} hides offset {first}", offsets[0]);
         } else {
             let next = partition.since(first).iter().take(offsets.len()).map(|message| message.offset);
             ensure_same!(offsets, Vec::from_iter(next), "order: the offsets of {place}");
+        }
+        let has_other_message = match conflates {
+            true => position.progress(offsets[0]).attempts == 0,
+            false => state.has_lost_next(place),
+        };
+        if has_other_message {
+            position.failures = Failures::default();
         }
         position.end_ordered_lease();
         position.settle_up_to(first - 1);

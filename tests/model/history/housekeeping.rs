@@ -13,16 +13,21 @@ impl History {
         ensure_same!(result["messagesRemoved"].as_i64().unwrap_or(0), removed, "the number of removed messages");
         if self.is_alone() {
             self.check_nothing_old_is_left();
+            self.end_pauses_of_deleted();
         }
         for queue in self.theme.queues {
             self.hold(Hold::Queue(queue));
         }
     }
 
-    /// Only this procedure removes empty partitions. It does nothing if it has run lately.
+    /// Only this procedure removes empty partitions.
     pub(super) fn run_maintenance(&mut self) {
         self.maintain();
         self.autocommit();
+        self.observer.read(
+            "UPDATE queen.maintenance_progress SET due_at = now() WHERE ctid IN \
+                            (SELECT ctid FROM queen.maintenance_progress FOR UPDATE SKIP LOCKED)",
+        );
         self.call("CALL queen.run_maintenance(30000)");
         self.judge_removals(!self.committed.is_compatible);
     }
@@ -44,6 +49,9 @@ impl History {
         {
             let row = partitions.iter().find(|row| row["partition_id"] == *partition.id);
             ensure!(row.is_some() || may_remove_partitions, "lost: the partition {queue}/{name} is removed");
+            if row.is_none() {
+                check_is_needless(&state, queue, name, &partition.id);
+            }
             let start = row.map_or(partition.last_offset() + 1, |row| row["log_start"].number());
             for offset in partition.stored().iter().map(|message| message.offset).take_while(|&offset| offset < start) {
                 // Retention may have run before or after an idle group was dropped.
@@ -62,6 +70,20 @@ impl History {
             });
         }
         removed
+    }
+
+    /// An ordered partition goes on when the message for whose retry it waits is deleted.
+    fn end_pauses_of_deleted(&mut self) {
+        let state = self.state();
+        for place in state.places() {
+            let (options, mut position) = (state.options(place.queue), state.position(&place));
+            let deletes_unsettled = options.retention("retentionSeconds").or(options.duration("maxWaitTimeSeconds"));
+            let last_touched = position.messages.keys().last().filter(|_| state.group_at(&place).conflates);
+            let is_deleted = *last_touched.unwrap_or(&(position.floor + 1)) < state.partition(&place).start;
+            if deletes_unsettled.is_some() && is_deleted && position.failures.pause_end.take().is_some() {
+                self.write_position(&place, position);
+            }
+        }
     }
 
     fn judge_idle_drop(&mut self, state: &State, queue: Name, name: Name) {
@@ -126,4 +148,14 @@ impl History {
             }
         }
     }
+}
+
+/// Checks that nothing knows a removed partition by its id.
+fn check_is_needless(state: &State, queue: Name, partition: Name, id: &str) {
+    for place in state.places_of_partition(queue, partition) {
+        let reads_by_name = !state.group_at(&place).reads_all && state.is_reader(&place);
+        ensure!(!reads_by_name, "lost: retention has forgotten the reader of {place} with the empty partition");
+    }
+    let is_referred_to = state.dead_letters.keys().any(|key| *key.0 == *id);
+    ensure!(!is_referred_to, "lost: the partition {queue}/{partition} is removed, although it has dead letters");
 }

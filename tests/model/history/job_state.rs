@@ -3,6 +3,7 @@
 use super::timers::timers_in_order;
 use super::{History, literal};
 use crate::connection::Json;
+use crate::reference::{Place, State};
 use crate::time::Answer;
 
 impl History {
@@ -38,9 +39,17 @@ impl History {
                 None => result == "done",
             }
         } else {
-            let is_leased = progress.lease.map_or(Answer::No, |lease| self.is_live(&place, offset, &lease));
+            let is_leased = self.is_running(&state, &place, offset);
             (result == "running" || result == "waiting") && is_leased.allows(result == "running")
         };
         ensure!(is_right, "view: job_state returns {result} for offset {offset} of {place}");
+    }
+
+    /// The lease of a conflating group also covers messages that it has not got.
+    pub(super) fn is_running(&self, state: &State, place: &Place, offset: i64) -> Answer {
+        let position = state.position(place);
+        let is_delivered = !state.group_at(place).conflates || position.last_delivered() == Some(offset);
+        let lease = position.progress(offset).lease.filter(|_| is_delivered);
+        lease.map_or(Answer::No, |lease| self.is_live(place, offset, &lease))
     }
 }

@@ -7,7 +7,7 @@ use crate::connection::Json;
 use crate::reference::{Group, Name, QUEUE_MODE, State};
 use crate::themes::{BY_NAME, LATE, NEWEST};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const COLUMNS: &str =
     r#"queue, partition, "offset", transaction_id, payload, lease_id, delivery_attempt, failures, deferrals"#;
@@ -71,6 +71,30 @@ impl History {
     pub(super) fn pop(&mut self) {
         let pop = self.random_pop();
         self.pop_with(&pop);
+    }
+
+    /// Judges each row as a pop of its own.
+    pub(super) fn pop_each(&mut self) {
+        let mut pop = Pop { auto_ack: false, ..self.random_pop() };
+        let (queue, group, state) = (pop.queues[0], pop.group, self.state());
+        // Otherwise the model cannot tell which of the pops has given a message up, or has created the group.
+        let options = state.options(queue);
+        let is_plain = !options.is_on("deadlines") && options.limit("maxDeliveries").is_none();
+        if !state.group(queue, group).is_some_and(|known| known.reads_all) || !self.can_judge(&pop) {
+            return;
+        }
+        let batch = if is_plain { pop.batch.min(3) } else { 1 };
+        let (partition, seconds) = (literal(pop.partition), literal(pop.lease_seconds));
+        let query =
+            format!("SELECT {COLUMNS} FROM queen.pop_each('{queue}', '{group}', {batch}, {partition}, {seconds})");
+        let Some(rows) = self.call_for_rows(&query) else { return };
+        let leases: BTreeSet<&str> = rows.iter().map(|row| row["lease_id"].text()).collect();
+        ensure!(leases.len() == rows.len() && rows.len() <= batch, "limit: pop_each returns {rows:?}");
+        self.note_activity(queue, group);
+        pop.batch = 1;
+        for one in rows.chunks(1).chain((rows.len() < batch).then_some(&[][..])) {
+            self.judge_pop(&pop, one);
+        }
     }
 
     /// Pops one message and completes it at once.

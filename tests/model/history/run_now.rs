@@ -4,8 +4,7 @@ use super::History;
 use super::timers::timers_in_order;
 use super::work::Hold;
 use crate::connection::Json;
-use crate::reference::Name;
-use crate::reference::position::Position;
+use crate::reference::{Name, Place, State};
 use crate::time::{Answer, Moment};
 
 impl History {
@@ -17,11 +16,10 @@ impl History {
         // Few messages rest, so look for those first.
         let (mut resting, mut others) = (Vec::new(), Vec::new());
         for place in state.places() {
-            let position = state.position(&place);
             let stored = state.partition(&place).stored();
             for (n, message) in stored.iter().enumerate() {
                 let target = (place.clone(), message.offset, message.id.clone());
-                if self.is_resting(&position, message.offset).is_possible() {
+                if self.is_resting(&state, &place, message.offset).is_possible() {
                     resting.push(target);
                 } else if n + 4 >= stored.len() {
                     others.push(target);
@@ -34,8 +32,8 @@ impl History {
         let sql = format!("SELECT queen.run_now('{queue}', '{id}', '{group}') -- offset {offset} of {place}");
         let Some(result) = self.call(&sql) else { return };
         let mut position = state.position(&place);
-        let (mut progress, is_resting) = (position.progress(offset), self.is_resting(&position, offset));
-        let is_leased = progress.lease.as_ref().map_or(Answer::No, |lease| self.is_live(&place, offset, lease));
+        let (mut progress, is_resting) = (position.progress(offset), self.is_resting(&state, &place, offset));
+        let is_leased = self.is_running(&state, &place, offset);
         let is_right = match result.text() {
             "due" => is_resting.is_possible(),
             "done" => progress.is_settled,
@@ -56,10 +54,18 @@ impl History {
         }
     }
 
-    fn is_resting(&self, position: &Position, offset: i64) -> Answer {
+    fn is_resting(&self, state: &State, place: &Place, offset: i64) -> Answer {
+        let position = state.position(place);
+        // Whether retention has ended the pause depends on whether it could lock the position.
+        let is_certain = if state.has_lost_next(place) { Answer::Maybe } else { Answer::Yes };
         match position.progress(offset) {
             progress if progress.is_settled => Answer::No,
             progress if position.is_parallel => progress.failures.is_pausing(self.now),
+            // The pause of a conflating group holds back whichever message is the newest.
+            _ if state.group_at(place).conflates => {
+                let is_newest = position.last_delivered().is_none_or(|delivered| offset >= delivered);
+                position.failures.is_pausing(self.now).and(if is_newest { is_certain } else { Answer::Maybe })
+            }
             _ => position.failures.is_pausing(self.now).and(Answer::of(offset == position.floor + 1)),
         }
     }

@@ -47,6 +47,7 @@ const STEPS: &[Step] = &[
     ("job_state", 25, FreshSnapshots, History::job_state),
     ("pop", 150, AnyMode, History::pop),
     ("consume", 15, AnyMode, History::consume),
+    ("pop_each", 15, AnyMode, History::pop_each),
     ("pop_matching", 10, AnyMode, History::pop_matching),
     ("next", 10, Autocommit, History::next),
     ("wait", 6, Autocommit, History::wait),

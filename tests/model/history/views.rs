@@ -166,7 +166,8 @@ impl History {
             let next = partition.since(row["settled"].number() + 1).first().filter(|_| lag.holes > 0);
             let offsets = (next.map_or(row["settled"].number(), |next| next.offset - 1), row["last_offset"].number());
             ensure_same!(offsets, (settled, partition.last_offset()), "view: settled and last_offset of {place}");
-            if !state.is_parallel(&place) {
+            let may_be_reset = state.has_lost_next(&place) && row["retries"] == 0;
+            if !state.is_parallel(&place) && !may_be_reset {
                 ensure_same!(row["retries"].number(), position.failures.count, "view: retries of {place}");
             }
             total.unsettled += lag.unsettled;

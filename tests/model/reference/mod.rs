@@ -136,6 +136,12 @@ impl fmt::Display for Place {
     }
 }
 
+impl Message {
+    pub fn is_replay(&self) -> bool {
+        self.key.starts_with("dlq:") || self.key.starts_with("repair:")
+    }
+}
+
 impl Partition {
     pub fn last_offset(&self) -> i64 {
         self.end - 1
@@ -220,6 +226,12 @@ impl State {
     /// Returns whether the group surely counts as a reader of the partition. An empty pop may make it one, too.
     pub fn is_reader(&self, place: &Place) -> bool {
         self.group_at(place).reads_all || self.position(place).has_cursor
+    }
+
+    /// Returns whether retention has deleted the first message that the group had not settled. The failures of an ordered
+    /// partition then end, at the latest with the next pop.
+    pub fn has_lost_next(&self, place: &Place) -> bool {
+        self.position(place).floor + 1 < self.partition(place).start
     }
 
     /// Returns whether the options let several consumers work here.

@@ -75,6 +75,12 @@ impl Position {
         self.leases().filter(|(_, lease)| lease.is_ordered).last()
     }
 
+    /// Returns the offset of the message that a conflating group has got last.
+    pub fn last_delivered(&self) -> Option<i64> {
+        let leased = self.ordered_lease().map(|(offset, _)| offset);
+        leased.or(self.messages.iter().rfind(|(_, progress)| progress.attempts > 0).map(|(&offset, _)| offset))
+    }
+
     pub fn settle_up_to(&mut self, offset: i64) {
         self.floor = self.floor.max(offset);
         self.messages.retain(|&later, _| later > offset);
