@@ -120,3 +120,67 @@ async fn maintenance_that_never_ran_is_as_old_as_the_installation() {
     let age = metrics.lines().find_map(|line| line.strip_prefix("queen_maintenance_age_seconds ")).expect(&metrics);
     assert!(age.parse::<f64>().expect("a number") >= 7200.0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sleeping_worker_gives_its_slot_to_a_database_with_a_due_timer() {
+    // One slot remains beside the launcher.
+    let cluster = Cluster::start_with(&[("max_worker_processes", "2"), ("max_logical_replication_workers", "0")]);
+    let (busy, other) = (cluster.fresh_database().await, cluster.fresh_database().await);
+    let (session, waiting) = (Session::open(&cluster, &busy).await, Session::open(&cluster, &other).await);
+    session
+        .run("SELECT count(queen.push('q', '1', delay => n * interval '0.5 s')) FROM generate_series(1, 600) n")
+        .await;
+    let worker = format!("FROM pg_stat_activity WHERE backend_type = 'queen worker' AND datname = '{busy}'");
+    // A worker that kept its slot would do so for three seconds. A busy machine may take that long, too.
+    for attempt in 1.. {
+        session.wait_for(&format!("SELECT count(*) = 1 {worker} AND now() - backend_start < '1 s'")).await;
+        let Some(started) = session.rows(&format!("SELECT backend_start {worker}")).await.pop() else { continue };
+        waiting.run(&format!("SELECT queen.push('q{attempt}', '1', delay => '0')")).await;
+        let stored = format!("FROM queen.messages('q{attempt}')");
+        waiting.wait_for(&format!("SELECT count(*) = 1 {stored}")).await;
+        let started = started[0].as_deref().expect("a time");
+        if waiting.one(&format!("SELECT created_at < '{started}'::timestamptz + '2.9 s' {stored}")).await == "t" {
+            break;
+        }
+        assert!(attempt < 10, "the timer has always waited for the end of the other worker");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_template_says_that_it_has_no_worker_and_waiting_consumers_store_its_timers() {
+    let cluster = start_cluster();
+    let db = cluster.fresh_database().await;
+    cluster.psql("postgres", &format!("ALTER DATABASE {db} IS_TEMPLATE true"));
+    let session = Session::open(&cluster, &db).await;
+    assert_eq!(session.one("SELECT queen.status() -> 'attention' -> 0 ->> 'kind'").await, "no_worker_slot");
+    session.run("SELECT queen.push('later', '1', delay => '0')").await;
+    session.run("CALL queen.wait('later', 'g', 0)").await;
+    assert_eq!(session.number("SELECT count(*) FROM queen.messages('later')").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drop_extension_waits_for_a_worker_before_it_locks_a_table() {
+    let cluster = start_cluster();
+    let db = cluster.fresh_database().await;
+    let (session, admin) = (Session::open(&cluster, &db).await, Session::open(&cluster, &db).await);
+    session
+        .run(
+            "SELECT pg_advisory_lock(1);
+             CREATE FUNCTION stop() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+             CREATE TRIGGER stop AFTER DELETE ON queen.segment FOR EACH ROW EXECUTE FUNCTION stop()",
+        )
+        .await;
+    push_short_lived(&session).await;
+    session.wait_for("SELECT max(created_at) < now() - interval '1 s' FROM queen.segment").await;
+    session.run("UPDATE queen.maintenance_progress SET due_at = '-infinity'").await;
+    wake_worker(&session).await;
+    session.wait_for("SELECT count(*) = 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").await;
+
+    let (dropping, waits) = admin.start_and_watch(&session, "DROP EXTENSION queen").await;
+    assert!(waits);
+    let tables = format!("SELECT count(*) FROM pg_locks WHERE pid = {} AND relation > 16383", admin.pid);
+    assert_eq!(session.number(&tables).await, 0);
+    session.run("SELECT pg_advisory_unlock(1)").await;
+    dropping.result().await;
+    assert!(!cluster.log().contains("deadlock detected"));
+}

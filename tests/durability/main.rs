@@ -10,6 +10,7 @@ mod dump;
 mod durable_calls;
 mod early_release;
 mod exactly_once;
+mod full_disk;
 mod lifecycle;
 mod other_libraries;
 mod replay;

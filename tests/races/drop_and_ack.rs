@@ -1,4 +1,4 @@
-//! The drop of a group beside acknowledgments in both kinds of partitions.
+//! The drop of a group or a queue beside acknowledgments in both kinds of partitions.
 
 use crate::one_queue::*;
 use queen_tests::session::quote;
@@ -29,4 +29,42 @@ async fn a_batch_of_acks_does_not_deadlock_with_the_drop_of_its_group() {
     observer.run("SELECT queen.maintain()").await;
     assert_eq!(text(observer.rows("SELECT problem FROM queen.verify()").await), "");
     assert_eq!(drain(&consumer).await, "a b x");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_drop_of_a_queue_makes_no_worker_fail() {
+    let timer = "SELECT queen.push('q', '1', delay => '1 h', timer_key => 'k')";
+    for parallel in ["none", "all"] {
+        for then in [None, Some(timer), Some("SELECT queen.cancel_timer('q', 'k')")] {
+            let [worker, admin, observer] = sessions().await;
+            create(&worker, json!({"parallel": parallel})).await;
+            worker.run(timer).await;
+            let mut acks = Vec::new();
+            for partition in ["first", "second"] {
+                worker.append("q", partition, &["x"]).await;
+                acks.push(ack(&pop(&worker, &format!("partition => '{partition}'")).await[0], "completed"));
+            }
+            succeed(&worker, &format!("BEGIN; {}", acks[1])).await;
+            let (dropping, waits) = admin.start_and_watch(&observer, "SELECT queen.drop_queue('q')").await;
+            assert!(waits);
+            worker.run(then.unwrap_or(&acks[0])).await;
+            worker.run("COMMIT").await;
+            assert_eq!(text(dropping.result().await), "t");
+            assert_eq!(observer.number("SELECT count(*) FROM queen.partition").await, 0);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_drop_of_a_queue_obeys_lock_timeout_across_its_attempts() {
+    let [worker, admin] = sessions().await;
+    create(&worker, json!({})).await;
+    push(&worker, "a").await;
+    let message = pop(&worker, "").await;
+    succeed(&worker, &format!("BEGIN; {}", ack(&message[0], "completed"))).await;
+    admin.run("SET deadlock_timeout = '100ms'; SET lock_timeout = '400ms'").await;
+    let begun = std::time::Instant::now();
+    let error = admin.try_rows("SELECT queen.drop_queue('q')").await.expect_err("a timeout");
+    assert_eq!(queen_tests::session::sqlstate(&error), "55P03");
+    assert!(begun.elapsed().as_millis() >= 400);
 }

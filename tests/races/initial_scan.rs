@@ -156,3 +156,25 @@ async fn message_of_a_rolled_back_pop_is_available_at_once_in_the_same_session()
         s[1].run(&format!("SELECT queen.release('{lease}')")).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pops_that_share_the_first_scan_all_find_a_free_partition() {
+    let cluster = queen_tests::shared_cluster();
+    let db = cluster.fresh_database().await;
+    let mut consumers = Vec::new();
+    for _ in 0..8 {
+        consumers.push(Session::open(cluster, &db).await);
+    }
+    consumers[0]
+        .run("SELECT count(queen.push('q', '1', p::text)) FROM generate_series(1, 40) p, generate_series(1, 20)")
+        .await;
+    for group in 0..30 {
+        let pop = format!("SELECT count(*) FROM queen.pop('q', 'g{group}', batch => 20, subscription_mode => 'all')");
+        consumers[0].run(&pop).await;
+        for _ in 0..3 {
+            for call in consumers.iter().map(|consumer| consumer.start(&pop)).collect::<Vec<_>>() {
+                assert_eq!(call.result().await, [[Some("20".to_owned())]]);
+            }
+        }
+    }
+}

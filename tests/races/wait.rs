@@ -1,6 +1,6 @@
 //! `CALL queen.wait` is woken by commits, and holds no snapshot while it sleeps.
 
-use queen_tests::session::{Session, sqlstate};
+use queen_tests::session::{BackgroundCall, Session, sqlstate};
 use queen_tests::shared_cluster;
 use std::time::{Duration, Instant};
 
@@ -259,7 +259,7 @@ async fn partition_emptied_by_retention_is_not_ready_after_a_pop() {
 }
 
 /// Returns how often a backend has gone to sleep so far.
-fn count_sleeps(pid: i32) -> u64 {
+pub fn count_sleeps(pid: i32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the backend's status");
     let line =
         status.lines().find(|l| l.starts_with("voluntary_ctxt_switches")).expect("the number of context switches");
@@ -348,30 +348,82 @@ async fn slot_of_a_terminated_waiter_is_not_woken() {
 
 // A waiter that is not woken sleeps for up to a second, even if the retry is due earlier.
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
-async fn failure_with_a_delay_wakes_all_waiters() {
-    let s = sessions(3).await;
-    s[0].run("SELECT queen.push('q', '{}', n::text) FROM generate_series(1, 50) n").await;
-    let messages = s[0].pop("'q', 'g', batch => 50, max_partitions => 0, lease_seconds => 600").await;
+async fn failure_with_a_delay_wakes_one_waiter() {
+    let s = sessions(5).await;
+    let failures = 100;
+    s[0].run(&format!("SELECT queen.push('q', '{{}}', n::text) FROM generate_series(1, {failures}) n")).await;
+    let messages = s[0].pop("'q', 'g', batch => 100, max_partitions => 0, lease_seconds => 600").await;
     // `wait` returns at once if many leased partitions have a due delivery hint, so let a pop postpone the hints.
     assert!(s[0].pop("'q', 'g'").await.is_empty());
-    let waiting = [s[1].start(&call(LONG_TIMEOUT)), s[2].start(&call(LONG_TIMEOUT))];
-    let begun = Instant::now();
+    let waiting = start_waiting(&s).await;
+    let (begun, before) = (Instant::now(), sleeps_of(&s[1..]));
     for message in &messages {
-        wait_until_asleep(&s[0], s[1].pid).await;
-        wait_until_asleep(&s[0], s[2].pid).await;
         let (lease, id) = (message.lease.as_ref().expect("a lease"), &message.transaction_id);
-        let sleeps = [s[1].pid, s[2].pid].map(|pid| (pid, count_sleeps(pid)));
+        let sleeps = sleeps_of(&s[1..]);
         s[0].run(&format!("SELECT queen.nack('{lease}', '{id}', 'no', delay => '1 hour')")).await;
-        while sleeps.iter().any(|&(pid, before)| count_sleeps(pid) == before) && !waiting[0].is_finished() {
+        while sleeps_of(&s[1..]) == sleeps && !waiting[0].is_finished() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        // A waiter also wakes up by itself, once per second.
-        assert!(2 * begun.elapsed().as_secs() < messages.len() as u64, "the timeout woke a waiter");
     }
-    s[0].append("q", "Default", &["a", "b"]).await;
+    // Each waiter also wakes up by itself, once per second.
+    let by_itself = 4 * (begun.elapsed().as_secs() + 1);
+    assert!(by_itself < failures, "the timeout woke the waiters");
+    assert!(sleeps_of(&s[1..]) - before < 3 * failures + by_itself);
+}
+
+/// Lets all sessions but the first wait, one after the other.
+async fn start_waiting(s: &[Session]) -> Vec<BackgroundCall> {
+    let mut waiting = Vec::new();
+    for session in &s[1..] {
+        waiting.push(session.start(&call(LONG_TIMEOUT)));
+        wait_until_asleep(&s[0], session.pid).await;
+    }
+    waiting
+}
+
+fn sleeps_of(sessions: &[Session]) -> u64 {
+    sessions.iter().map(|session| count_sleeps(session.pid)).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgment_at_the_limit_wakes_one_consumer() {
+    let s = sessions(9).await;
+    let acks = 400;
+    s[0].run(r#"SELECT queen.configure('q', '{"concurrency": 1}')"#).await;
+    s[0].run(&format!("SELECT count(queen.push('q', '1')) FROM generate_series(0, {acks})")).await;
+    let mut lease = s[0].one("SELECT lease_id FROM queen.pop('q', 'g')").await;
+    let waiting = start_waiting(&s).await;
+    let before = sleeps_of(&s[1..]);
+    for _ in 0..acks {
+        // The woken consumers go on waiting, because the same transaction takes the free place.
+        s[0].run(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await;
+        lease = s[0].one("SELECT lease_id FROM queen.pop('q', 'g'); COMMIT").await;
+    }
+    let woken = sleeps_of(&s[1..]) - before;
+    assert!(woken < 3 * acks, "{woken} times for {acks} acknowledgments");
+    s[0].run(&format!("SELECT queen.release('{lease}')")).await;
     for waiter in waiting {
-        waiter.result().await;
+        assert_eq!(waiter.result().await, vec![vec![Some("t".to_owned())]]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_consumer_watches_the_clock_for_its_group() {
+    let s = sessions(9).await;
+    let waiting = start_waiting(&s).await;
+    // Hints without messages, as acknowledged leases leave them: each makes a consumer look, and sleep on.
+    let hints = 200;
+    s[0].run(&format!(
+        "INSERT INTO queen.ready SELECT gid, clock_timestamp() + interval '1.5 s' + n * interval '10 ms', pid
+           FROM queen.subscription, queen.partition, generate_series(1, {hints}) n;
+         SELECT queen.configure('q', '{{\"rateLimit\": 1000000}}')"
+    ))
+    .await;
+    let before = sleeps_of(&s[1..]);
+    s[0].wait_for("SELECT max(due_at) < now() FROM queen.ready").await;
+    let woken = sleeps_of(&s[1..]) - before;
+    assert!(woken < 3 * hints, "{woken} times for {hints} hints");
+    drop(waiting);
 }
 
 // If `wait` returned true, the consumer would pop in vain and wait again, thousands of times a second.

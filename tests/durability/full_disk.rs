@@ -1,0 +1,105 @@
+//! The remedies of the manual work on a file system that is really full.
+
+use queen_tests::Cluster;
+use queen_tests::session::{Session, sqlstate};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// A file system of 24 MB, in memory.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    /// Returns `None` if this user may not mount one.
+    fn mount(cluster: &Cluster) -> Option<Self> {
+        let folder = cluster.socket_dir().join("small");
+        std::fs::create_dir(&folder).expect("a folder");
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(&folder).status();
+        if !mounted.is_ok_and(|status| status.success()) {
+            eprintln!("skipped: this user may not mount a file system");
+            return None;
+        }
+        let owner = cluster.data().metadata().expect("the data folder");
+        chown(&folder, Some(owner.uid()), Some(owner.gid())).expect("a new owner");
+        std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o700)).expect("new rights");
+        Some(Self(folder))
+    }
+
+    /// Takes the last free bytes, as other sessions would.
+    fn fill(&self) {
+        let name = format!("filler{}", std::fs::read_dir(&self.0).expect("the folder").count());
+        std::fs::write(self.0.join(name), vec![1; 8 << 20]).expect_err("the disk is full");
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+const PUSH: &str =
+    "SELECT queen.push('q', to_jsonb(string_agg(md5(random()::text), '')), transaction_id => random()::text)
+                      FROM generate_series(1, 400)";
+
+const VACUUM: &str = "VACUUM queen.segment, queen.transaction_id";
+
+async fn pushes_work_again_after(remedy: &[&str]) {
+    let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("autovacuum", "off")]);
+    let Some(disk) = SmallDisk::mount(&cluster) else { return };
+    cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
+    cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
+    cluster.psql("shop", "CREATE EXTENSION queen");
+    let session = Session::open(&cluster, "shop").await;
+    // Deleting these would need a temporary file with so little memory.
+    session
+        .run("SELECT count(queen.push('q', '1', 'dying')) FROM generate_series(1, 1000); SET work_mem = '64kB'")
+        .await;
+    let reject = "queen.pop('q', partition => 'dying') m, queen.nack(lease_id, transaction_id, 'no', 'dlq')";
+    session.run(&format!("DO $$ BEGIN FOR n IN 1..1000 LOOP PERFORM FROM {reject}; END LOOP; END $$")).await;
+    let mut pushes = 0;
+    let error = loop {
+        match session.try_rows(PUSH).await {
+            Ok(_) => pushes += 1,
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(sqlstate(&error), "53100");
+    session.wait_for("SELECT max(created_at) < now() - interval '1 s' FROM queen.segment").await;
+
+    for statement in remedy {
+        disk.fill();
+        session.run(statement).await;
+    }
+    disk.fill();
+    for statement in [VACUUM, "SELECT pg_current_xact_id()", VACUUM] {
+        session.run(statement).await;
+    }
+    assert_eq!(session.number("SELECT count(*) FROM queen.dead_letter_record").await, 0);
+    assert_ne!(session.number("SELECT count(*) FROM queen.dlq_event").await, 0);
+    session.run(r#"SELECT queen.configure('q', '{"retentionSeconds": 0}')"#).await;
+    for _ in 0..pushes / 2 {
+        session.run(PUSH).await;
+    }
+
+    let grown = Command::new("mount").args(["-o", "remount,size=64m"]).arg(&disk.0).status();
+    assert!(grown.expect("mount").success());
+    assert_eq!(session.rows("SELECT * FROM queen.verify()").await.len(), 0);
+    session.run("SELECT queen.maintain()").await;
+    assert_eq!(session.number("SELECT pg_relation_size('queen.reserve')").await, 2 << 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shorter_retention_frees_a_full_disk() {
+    pushes_work_again_after(&[
+        r#"SELECT queen.configure('q', '{"retentionSeconds": 1}')"#,
+        "SELECT queen.maintain()",
+        "SELECT queen.dlq_purge('q')",
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_drop_of_a_queue_frees_a_full_disk() {
+    pushes_work_again_after(&["SELECT queen.drop_queue('q')"]).await;
+}
