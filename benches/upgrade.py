@@ -132,11 +132,12 @@ def start_clients(lab: Lab, received: set[int]) -> list[Client]:
 
 
 def fill_large(lab: Lab) -> None:
-    """Store a million messages, which a group has begun to read, and 100,000 audit events."""
+    """Store a million messages with keys, which a group has begun to read, and 100,000 audit events."""
     lab.sql(
         "large",
         """SELECT count(*) FROM generate_series(1, 10000) n, queen.push_many('q',
-               ARRAY(SELECT jsonb_build_object('n', n, 'i', i) FROM generate_series(1, 100) i), 'p' || n % 1000);""",
+               ARRAY(SELECT jsonb_build_object('n', n, 'i', i) FROM generate_series(1, 100) i), 'p' || n % 1000,
+               ARRAY(SELECT n || '-' || i FROM generate_series(1, 100) i));""",
     )
     lab.sql("large", "SELECT FROM queen.pop('q', 'g', 1000000, max_partitions => 1000, subscription_mode => 'all')")
     lab.sql(
@@ -154,6 +155,8 @@ def upgrade(lab: Lab, options: argparse.Namespace, sidecars: list[subprocess.Pop
         lab.sql("postgres", f"CREATE DATABASE {database}")
         lab.sql(database, "CREATE EXTENSION queen")
     lab.sql("shop", "CREATE TABLE received (n int); CREATE ROLE sidecar LOGIN IN ROLE queen_sidecar")
+    # The checks run timers themselves, with a key that a background worker lacks. A template gets no worker.
+    lab.sql("postgres", "ALTER DATABASE stored IS_TEMPLATE true")
     stored = ["--dsn", lab.dsn("stored"), "--expect", str(lab.folder / "expect.json")]
     subprocess.run([sys.executable, "-B", CHECK, "fill", *stored], check=True)
     fill_large(lab)

@@ -87,7 +87,7 @@ POP = (
 REJECT = "SELECT dlq FROM queen.nack(:lease, :message, 'no answer', status => 'dlq');"
 LEASES = [
     "CREATE TABLE lease AS SELECT row_number() OVER () AS n, partition_id, transaction_id, lease_id "
-    f"FROM generate_series(1, {JOBS // 100}) b, queen.pop('q', batch => 100 + 0 * b, lease_each => true)",
+    f"FROM generate_series(1, {JOBS // 100}) b, queen.pop_each('q', batch => 100 + 0 * b)",
     "CREATE INDEX ON lease (n)",
     "ANALYZE lease",
 ]

@@ -25,7 +25,8 @@ def rate(pair: Pair, side: Side, clients: int, seconds: int) -> float:
 
 def compare(pair: Pair, where: str, case: Case, clients: int, options: argparse.Namespace) -> None:
     """Print a row with the medians of some rounds, in which the two sides take turns at being first."""
-    tables, queens = [], []
+    tables: list[float] = []
+    queens: list[float] = []
     for number in range(options.rounds):
         for side, rates in [(case.table, tables), (case.queen, queens)][:: 1 if number % 2 else -1]:
             rates.append(rate(pair, side, clients, options.seconds))
