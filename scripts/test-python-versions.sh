@@ -22,7 +22,7 @@ fi
 # test_on PYTHON DJANGO
 # shellcheck disable=SC2317 # `step` calls it
 test_on() {
-    local prefix=$PWD/target/python-$1 database=python_${1/./_}_$$ url
+    local prefix=$PWD/target/python-$1 database=python_${1//./_}_$$ url
     local python=$prefix/bin/python psql=("$("$pg_config" --bindir)/psql" -Xq -v ON_ERROR_STOP=1)
     scripts/conda.sh "$prefix" "python=$1" &&
         "$python" -m pip install -q --root-user-action=ignore --editable 'clients/python[test]' "django==$2.*" &&
@@ -33,6 +33,7 @@ test_on() {
         (cd clients/python && DATABASE_URL=$url "$python" -m pytest -q)
 }
 
-step "Python ${versions[0]} with Django 5.2" test_on "${versions[0]}" 5.2
+# The first release of that version, because distributions keep early ones, whose asyncio differs.
+step "Python ${versions[0]}.0 with Django 5.2" test_on "${versions[0]}.0" 5.2
 step "Python ${versions[-1]} with Django 6" test_on "${versions[-1]}" 6
 finish_steps

@@ -211,7 +211,8 @@ class Loop:
             # The caller has cancelled the worker, or `stop` has failed.
             self.keepers = [asyncio.create_task(self.settler.run())]
             try:
-                await self.end(grace=0)
+                # Before Python 3.11.3, as on Debian 12, `asyncio.timeout` does not work in a cancelled task.
+                await asyncio.create_task(self.end(grace=0))
             finally:
                 await self.close()
                 await asyncio.wait(self.keepers)
