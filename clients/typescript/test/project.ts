@@ -12,11 +12,12 @@ after(() => rmSync(folder, { recursive: true }));
 // With this variable, a nested `node --test` would run no tests.
 export const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
 
+/** Runs a program to its end. One that hangs is named, which the time limit of the whole file would not do. */
 export function run(program: string, ...words: string[]): string {
   try {
-    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe" });
+    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe", timeout: 300_000 });
   } catch (error) {
-    throw new Error(`${error}\n${(error as { stdout: string }).stdout}`);
+    throw new Error(`${program} ${words.join(" ")}: ${error}\n${(error as { stdout: string }).stdout}`);
   }
 }
 
@@ -28,5 +29,7 @@ export function install(project: string, manifest?: object): void {
   const tarball = run("npm", "pack", "--ignore-scripts", "--silent", PACKAGE).trim();
   // With these versions, npm finds everything in its cache.
   cpSync(`${PACKAGE}/package-lock.json`, `${folder}/package-lock.json`);
-  run("npm", "install", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", `./${tarball}`);
+  // By default, npm repeats a request that gets no answer only after five minutes.
+  const network = ["--prefer-offline", "--fetch-timeout=30000", "--no-audit", "--no-fund"];
+  run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
 }
