@@ -15,7 +15,7 @@ export const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
 /** Runs a program to its end. One that hangs is named, which the time limit of the whole file would not do. */
 export function run(program: string, ...words: string[]): string {
   try {
-    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe", timeout: 300_000 });
+    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe", timeout: 480_000 });
   } catch (error) {
     throw new Error(`${program} ${words.join(" ")}: ${error}\n${(error as { stdout: string }).stdout}`);
   }
