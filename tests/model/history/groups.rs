@@ -103,7 +103,12 @@ impl History {
                 ));
                 let visible = |position: &Position| position.floor.max(before.partition(&place).start - 1);
                 let (old, new) = (before.position(&place), self.state().position(&place));
-                if visible(&old) != visible(&new) && settled == visible(&old) {
+                // Two positions are the same if only a hole lies between them.
+                let next = |floor: i64| before.partition(&place).since(floor + 1).first().map(|next| next.offset);
+                let has_stayed = settled
+                    .as_i64()
+                    .is_some_and(|settled| settled <= visible(&old) && next(settled) == next(visible(&old)));
+                if visible(&old) != visible(&new) && has_stayed && settled != visible(&new) {
                     self.end_up_to(&place, &old, |_| Outcome::Skipped);
                     self.write_position(&place, old);
                 }
