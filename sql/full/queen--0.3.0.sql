@@ -2370,6 +2370,7 @@ REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text,
 --
 -- Several connections can then acknowledge the messages at the same time, each in its own transaction. Commit the pop before
 -- they do. The call does what `batch` single pops would, so an ordered partition gives one message.
+-- Outside a transaction block, a call takes only one message of each expired lease.
 --
 -- Arguments:
 --   queue              The same as in queen.pop.

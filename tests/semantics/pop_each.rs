@@ -34,3 +34,16 @@ async fn the_limit_of_bytes_holds_for_the_whole_call() {
     let pop = "SELECT count(*) FROM queen.pop_each('q', batch => 9, jsonb_payload => false)";
     assert_eq!(db.rows(pop).await, "7");
 }
+
+#[queen_tests::on_parallel_engine]
+async fn each_call_takes_one_message_of_an_expired_lease_and_new_ones_fill_its_batch() {
+    let db = Db::new().await;
+    db.push("q", "a b c").await;
+    db.run("SELECT queen.pop('q', batch => 3)").await;
+    db.push("q", "d").await;
+    db.expire_leases().await;
+    let pop = "SELECT count(*), min(\"offset\"), max(\"offset\") FROM queen.pop_each('q', batch => 3)";
+    for expected in ["2|0|3", "1|1|1", "1|2|2"] {
+        assert_eq!(db.rows(pop).await, expected);
+    }
+}

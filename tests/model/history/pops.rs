@@ -93,7 +93,17 @@ impl History {
         self.note_activity(queue, group);
         pop.batch = 1;
         for one in rows.chunks(1).chain((rows.len() < batch).then_some(&[][..])) {
+            let before = self.state();
             self.judge_pop(&pop, one);
+            // Outside a transaction block, the call takes only one message of each expired lease.
+            if let ([row], Mode::Autocommit) = (one, &self.session().mode) {
+                let places = before.places_of_group(queue, group);
+                for place in places.into_iter().filter(|place| row["partition"] == place.partition) {
+                    if let Some(lease) = before.position(&place).progress(row["offset"].number()).lease {
+                        self.hold(Hold::Batch(place, lease.id));
+                    }
+                }
+            }
         }
     }
 
