@@ -115,7 +115,8 @@ impl History {
             self.push_many();
             self.autocommit();
             self.current = session;
-            self.pop_with(&Pop { group: self.theme.groups[0], ..pop.clone() });
+            let group = self.theme.groups[0];
+            self.pop_with(&Pop { group, auto_ack: pop.auto_ack && group != crate::themes::NEWEST, ..pop.clone() });
             self.autocommit();
             self.check_views();
         }
