@@ -15,9 +15,9 @@ export const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
 /** Runs a program to its end. One that hangs is named, which the time limit of the whole file would not do. */
 export function run(program: string, ...words: string[]): string {
   try {
-    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe", timeout: 480_000 });
+    return execFileSync(program, words, { cwd: folder, env, encoding: "utf8", stdio: "pipe", timeout: 180_000 });
   } catch (error) {
-    throw new Error(`${program} ${words.join(" ")}: ${error}\n${(error as { stdout: string }).stdout}`);
+    throw new Error(`${program} ${words.join(" ")}: ${error}\n${(error as { stdout: string }).stdout}`, { cause: error });
   }
 }
 
@@ -31,5 +31,13 @@ export function install(project: string, manifest?: object): void {
   cpSync(`${PACKAGE}/package-lock.json`, `${folder}/package-lock.json`);
   // By default, npm repeats a request that gets no answer only after five minutes.
   const network = ["--prefer-offline", "--fetch-timeout=30000", "--no-audit", "--no-fund"];
-  run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
+  // On a busy machine, npm sometimes hangs after its downloads. Only that is repeated, not a failure.
+  for (let attempt = 1; ; attempt++) {
+    try {
+      run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
+      return;
+    } catch (error) {
+      if (attempt === 3 || ((error as Error).cause as { code?: string }).code !== "ETIMEDOUT") throw error;
+    }
+  }
 }
