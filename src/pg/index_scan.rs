@@ -28,6 +28,7 @@ pub enum Visibility {
 }
 
 /// A condition on an indexed column, which restricts an index scan.
+#[derive(Clone, Copy)]
 pub struct Key<'a> {
     pub column: i16,
     pub compare: Compare,

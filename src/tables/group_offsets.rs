@@ -2,6 +2,7 @@
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::row::{IfLocked, Lock, Strength};
 use crate::pg::spi;
 use crate::pg::table::{Table, Tables};
 use std::ops::RangeInclusive;
@@ -19,6 +20,33 @@ fn delete_matching(table: &Table, keys: &[Key<'_>]) {
         table.delete_unless_locked(tid);
         pgrx::check_for_interrupts!();
     }
+}
+
+/// Deletes the rows with `keys`, because the group gets their messages again. Waits for an open transaction of
+/// retention that has deleted some of them, since its rollback would bring them back with the messages. It does not
+/// wait for a progress: the consumer that replaces one would then wait for the caller, to acknowledge.
+fn forget(tables: &Tables, keys: &[Key<'_>]) {
+    let results = [keys, &[eq(4, Value::Bool(true))]].concat();
+    for (table, keys) in [(tables.outcome(), keys), (tables.job_value(), &results)] {
+        let table = table.borrow();
+        let mut scan = table.scan(0, keys, Visibility::CommittedNow);
+        while let Some(tid) = scan.forward().map(|row| row.tid) {
+            if !table.delete_unless_locked(tid) && table.lock(tid, Strength::Change, IfLocked::Wait) == Lock::Held {
+                table.delete(tid);
+            }
+            pgrx::check_for_interrupts!();
+        }
+    }
+    delete_matching(&tables.job_value().borrow(), keys);
+}
+
+pub(super) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
+    let from = cmp(3, Compare::GreaterOrEqual, Value::Int8(offset + 1));
+    forget(tables, &[eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), from]);
+}
+
+pub fn forget_of_group(tables: &Tables, gid: i64) {
+    forget(tables, &[eq(1, Value::Int8(gid))]);
 }
 
 pub fn delete_range(tables: &Tables, gid: i64, pid: i64, offsets: RangeInclusive<i64>) {

@@ -4,7 +4,6 @@
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Key, Visibility, eq};
 use crate::pg::table::Tables;
-use crate::tables::group_offsets;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -70,9 +69,4 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) ->
 pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).forward().map(|row| row.int8(3))
-}
-
-/// Forgets the values behind `offset`, because the group gets those messages again.
-pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
-    group_offsets::delete(&tables.job_value().borrow(), gid, pid, offset + 1..=i64::MAX);
 }

@@ -1,5 +1,5 @@
 //! Stores how the messages have ended that a group has settled without completing them. The ranges of a group in a
-//! partition do not overlap. Nothing here waits for another transaction.
+//! partition do not overlap. Only [`forget_after`] waits for another transaction.
 
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -52,10 +52,10 @@ pub fn find(tables: &Tables, gid: i64, pid: i64, offset: i64) -> Option<Ending> 
     holding(tables, gid, pid, offset).map(|(_, ending)| ending)
 }
 
-/// Forgets the outcomes behind `offset`, because the group gets those messages again.
+/// Forgets the outcomes, results and progress behind `offset`, because the group gets those messages again.
 pub fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {
     let divided = holding(tables, gid, pid, offset + 1).filter(|&(first, _)| first <= offset);
-    group_offsets::delete(&tables.outcome().borrow(), gid, pid, offset + 1..=i64::MAX);
+    group_offsets::forget_after(tables, gid, pid, offset);
     if let Some((first, Ending { outcome, by, at })) = divided {
         insert(tables, [gid, pid, offset, first], at.unwrap_or_default(), outcome, by.as_deref());
     }

@@ -67,6 +67,27 @@ async fn retention_leaves_a_member_alone_that_another_transaction_has_locked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_of_retention_brings_no_outcome_of_an_earlier_run_back() {
+    for again in ["seek('q', 'g', to_timestamp => '-infinity')", "drop_consumer_group('g', 'q', false)"] {
+        for first_run in ["ack_with_result(lease_id, transaction_id, '7')", "seek('q', 'g', to_end => true)"] {
+            let [a, retention, observer] = sessions().await;
+            let id = a.one("SELECT message_id FROM queen.push('q', '1')").await;
+            a.run(&format!("SELECT queen.{first_run} FROM queen.pop('q', 'g', subscription_mode => 'all')")).await;
+            a.run("UPDATE queen.segment SET created_at = created_at - interval '1 h'").await;
+            a.run(r#"SELECT queen.configure('q', '{"maxWaitTimeSeconds": 60}')"#).await;
+            assert_eq!(retention.one("BEGIN; SELECT queen.maintain() -> 'messagesRemoved'").await, "1");
+            let (moved, _) = a.start_and_watch(&observer, &format!("SELECT queen.{again}")).await;
+            retention.run("ROLLBACK").await;
+            moved.result().await;
+            a.run("UPDATE queen.segment SET created_at = created_at + interval '1 h'").await;
+            assert_eq!(a.pop("'q', 'g', auto_ack => true").await.len(), 1);
+            let ending = format!("SELECT concat_ws(' ', outcome, result) FROM queen.job_result('q', '{id}', 'g')");
+            assert_eq!(a.one(&ending).await, "completed", "{again} after {first_run}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_producer_sleeps_without_a_snapshot_until_the_result_is_committed() {
     let [producer, worker, observer] = sessions().await;
     let id = producer.one("SELECT message_id FROM queen.push('q', '1')").await;

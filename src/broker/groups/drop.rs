@@ -56,13 +56,14 @@ pub(super) fn drop_locked(tables: &Tables, groups: &[Subscription], remains: Rem
     let removed = position::remove_all(tables, groups);
     for group in groups {
         delivery_hints::remove_of_group(group.gid);
-        group_offsets::delete_of_group(tables, group.gid);
         // Wake the dropped group's waiting consumers, so that they pop again and thereby recreate the group.
         transaction::wake_consumers(group.qid);
         if remains == Remains::Nothing {
+            group_offsets::delete_of_group(tables, group.gid);
             rate_window::remove(tables, group.gid);
             subscription::remove(tables, group);
         } else {
+            group_offsets::forget_of_group(tables, group.gid);
             delivery_hints::sweep(tables, group);
         }
         transaction::require_durable();

@@ -16,7 +16,7 @@ use crate::tables::delivery::Delivery;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, NewSubscription, Start, Subscription};
-use crate::tables::{dlq_event, job_value, outcome, overlap};
+use crate::tables::{dlq_event, outcome, overlap};
 use queen_core::jobs::outcome::Outcome;
 
 /// Number of partitions that one query reads.
@@ -76,7 +76,6 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
 fn note_outcomes(consumer: &Consumer<'_>, removed: &[Delivery], first: i64, upto: i64, actor: &str) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     outcome::forget_after(tables, gid, pid, upto);
-    job_value::forget_after(tables, gid, pid, upto);
     let progress = consumer.progress(clock::now());
     let unreceived = if matches!(consumer.position(), Position::Unread) { first } else { progress.upto + 1 };
     let received = progress.unsettled.iter().chain(removed).map(|delivery| (delivery.first, delivery.last));
