@@ -44,7 +44,13 @@ impl History {
         for ack in acks.iter().filter(|ack| ack.status == Status::Completed) {
             if let Some(message) = open.iter().rfind(|one| one.key == ack.key && after.is_settled(one.offset)) {
                 let result = Some(result(&ack.key));
-                self.change_ending(place, message.offset, move |ending| ending.result.clone_from(&result));
+                self.change_ending(place, message.offset, move |ending| {
+                    ending.result.clone_from(&result);
+                    // The result tells that a conflating group has completed an older message, and not skipped it.
+                    if ending.outcomes.remove(&Outcome::Skipped) {
+                        ending.outcomes.insert(Outcome::Completed);
+                    }
+                });
             }
         }
     }
