@@ -428,8 +428,10 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
     s[0].append("q", "Default", &["a"]).await;
     let lease = s[0].pop("'q', 'g', lease_seconds => 3").await[0].lease.clone().expect("a lease");
-    s[0].run(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await;
-    assert_eq!(s[1].one(&call(Duration::from_millis(3300))).await, "f");
+    assert_eq!(s[0].one(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await, "1");
+    // If the lease ended during a check of `wait`, that would return true once, as for any lease that ends.
+    s[1].run("SELECT pg_sleep(3)").await;
+    assert_eq!(s[1].one(&call(Duration::from_millis(300))).await, "f");
     s[0].run("COMMIT").await;
 
     s[0].append("q", "other", &["b", "c"]).await;
