@@ -15,7 +15,7 @@ const PROJECT = `${PACKAGE}/test/commonjs`;
 const cjs: typeof esm = createRequire(import.meta.url)("queen-jobs");
 
 // The project gets no types but the package's own. Its tools stay where `make typescript-packages` has installed them.
-before(() => install(PROJECT, { private: true }));
+before(() => install(PROJECT));
 
 function compile(options: string): void {
   const common = "--strict --target es2022 --lib es2022,dom --skipDefaultLibCheck";

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { job } from "queen-jobs";
-import { env, folder, install, run } from "./project.js";
+import { env, folder, installWithDependencies, run } from "./project.js";
 import { column, PACKAGE, pool, until } from "./support.js";
 
 const APPLICATION = "example";
@@ -54,7 +54,7 @@ function cutConnections(): Promise<unknown> {
 }
 
 before(() => {
-  install(`${PACKAGE}/../../examples/typescript`);
+  installWithDependencies(`${PACKAGE}/../../examples/typescript`);
   for (const scope of ["@opentelemetry", "@sentry"])
     symlinkSync(`${PACKAGE}/node_modules/${scope}`, `${folder}/node_modules/${scope}`);
   const readme = readFileSync(`${PACKAGE}/README.md`, "utf8");

@@ -1,8 +1,9 @@
 // A project outside of the checkout, in which the packed package is installed.
 
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { dirname } from "node:path";
 import { after } from "node:test";
 import { PACKAGE } from "./support.js";
 
@@ -21,23 +22,33 @@ export function run(program: string, ...words: string[]): string {
   }
 }
 
-/** Copies a project into the folder, perhaps with another package.json, and installs the package. */
-export function install(project: string, manifest?: object): void {
+/** Copies a project into the folder, and installs nothing but the package. */
+export function install(project: string): void {
   cpSync(project, folder, { recursive: true, filter: (path) => !path.endsWith("node_modules") });
-  if (manifest) writeFileSync(`${folder}/package.json`, JSON.stringify(manifest));
+  writeFileSync(`${folder}/package.json`, '{"private": true}');
   // The package is compiled already, and other tests read it.
   const tarball = run("npm", "pack", "--ignore-scripts", "--silent", PACKAGE).trim();
   // With these versions, npm finds everything in its cache.
   cpSync(`${PACKAGE}/package-lock.json`, `${folder}/package-lock.json`);
   // By default, npm repeats a request that gets no answer only after five minutes.
   const network = ["--prefer-offline", "--fetch-timeout=30000", "--no-audit", "--no-fund"];
-  // On a busy machine, npm sometimes hangs after its downloads. Only that is repeated, not a failure.
-  for (let attempt = 1; ; attempt++) {
-    try {
-      run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
-      return;
-    } catch (error) {
-      if (attempt === 3 || ((error as Error).cause as { code?: string }).code !== "ETIMEDOUT") throw error;
-    }
+  run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
+}
+
+/**
+ * Like `install`, with the project's own package.json. Its dependencies are links to those of the checkout, because
+ * writing their thousands of files can take minutes while other tests keep the disk busy.
+ */
+export function installWithDependencies(project: string): void {
+  install(project);
+  const manifest = JSON.parse(readFileSync(`${project}/package.json`, "utf8"));
+  Object.assign(manifest.dependencies, JSON.parse(readFileSync(`${folder}/package.json`, "utf8")).dependencies);
+  writeFileSync(`${folder}/package.json`, JSON.stringify(manifest));
+  for (const name of [...Object.keys({ ...manifest.dependencies, ...manifest.devDependencies }), ".bin/tsc"]) {
+    const path = `${folder}/node_modules/${name}`;
+    mkdirSync(dirname(path), { recursive: true });
+    if (!existsSync(path)) symlinkSync(`${PACKAGE}/node_modules/${name}`, path);
   }
+  // This fails unless the versions are those that the project asks for.
+  run("npm", "ls", "--depth=0");
 }
