@@ -429,7 +429,6 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
     s[0].append("q", "Default", &["a"]).await;
     let lease = s[0].pop("'q', 'g', lease_seconds => 3").await[0].lease.clone().expect("a lease");
     assert_eq!(s[0].one(&format!("BEGIN; SELECT queen.ack_lease('{lease}')")).await, "1");
-    // If the lease ended during a check of `wait`, that would return true once, as for any lease that ends.
     s[1].run("SELECT pg_sleep(3)").await;
     assert_eq!(s[1].one(&call(Duration::from_millis(300))).await, "f");
     s[0].run("COMMIT").await;
@@ -440,6 +439,24 @@ async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_a
     assert_eq!(s[1].one(&call(Duration::ZERO)).await, "f");
     s[0].run("ROLLBACK").await;
     assert_eq!(s[1].one(&call(LONG_TIMEOUT)).await, "t");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_check_does_not_take_the_time_to_look_again_for_a_message() {
+    let s = sessions(3).await;
+    s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
+    s[0].run(r#"SELECT queen.configure('r', '{"rateLimit": 1, "ratePeriodSeconds": 3600}')"#).await;
+    for queue in ["q", "r"] {
+        s[0].append(queue, "Default", &["a", "b"]).await;
+        assert_eq!(s[0].pop(&format!("'{queue}', 'g', auto_ack => true, subscription_mode => 'all'")).await.len(), 1);
+    }
+    // The seek is in the way in the first queue, and the lock stops the check at the second one.
+    s[0].run("BEGIN; SELECT queen.seek('q', 'g', partition => 'Default', to_timestamp => '-infinity')").await;
+    s[2].run("BEGIN; LOCK TABLE queen.rate_window").await;
+    let (waiter, is_stopped) = s[1].start_and_watch(&s[2], "CALL queen.wait_any('{q,r}', 'g', 1000)").await;
+    assert!(is_stopped);
+    s[2].run("SELECT pg_sleep(1.1); COMMIT").await;
+    assert_eq!(waiter.result().await, vec![vec![Some("{}".to_owned())]]);
 }
 
 #[queen_tests::on_ordered_engine(flavor = "multi_thread")]

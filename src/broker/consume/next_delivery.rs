@@ -25,7 +25,10 @@ pub type NextDelivery = Option<i64>;
 pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
     match subscription::find(tables, queue.qid, group).filter(|g| g.registered) {
         Some(group) if group.paused => None,
-        Some(group) => skip_in_use(tables, queue, &group, delivery_hint::earliest_of_all(tables, group.gid), i64::MAX),
+        Some(group) => {
+            let next = delivery_hint::earliest_of_all(tables, group.gid);
+            skip_in_use(tables, queue, &group, next, clock::now(), i64::MAX)
+        }
         // Pops of the group find no messages while another transaction is creating the group.
         None if subscription::is_being_added(tables, queue.qid, group) => None,
         // Tell the client of a new consumer group to pop now, because the first pop subscribes the group to the queue,
@@ -35,19 +38,20 @@ pub fn of_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
 }
 
 /// Returns when `queen.wait` should tell a consumer to pop, or `None` if that is later than the time `upto`. The
-/// consumer's group must already have subscribed to all partitions of the queue.
-pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, upto: i64) -> NextDelivery {
+/// consumer's group must already have subscribed to all partitions of the queue. A time after `now` only says when to
+/// look again, even if the clock has passed it meanwhile.
+pub fn of_waiting_group(tables: &Tables, queue: &Queue, group: &Subscription, now: i64, upto: i64) -> NextDelivery {
     if group.paused {
         return None;
     }
-    skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), upto)
+    skip_in_use(tables, queue, group, delivery_hint::earliest(tables, group.gid, upto), now, upto)
 }
 
 /// Returns the time at which `queen.wait` should tell a consumer to pop, for a group that has never popped without
 /// naming a partition. Tells the consumer to pop now if the queue has messages, unless another transaction is
 /// subscribing the group.
-pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str) -> NextDelivery {
-    (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then(clock::now)
+pub fn of_new_waiting_group(tables: &Tables, queue: &Queue, group: &str, now: i64) -> NextDelivery {
+    (!subscription::is_being_added(tables, queue.qid, group) && queue_has_messages(tables, queue)).then_some(now)
 }
 
 /// Returns the time at which a pop from this partition may find messages. Makes the same checks as
@@ -111,8 +115,15 @@ pub(super) fn time_of(consumer: &Consumer<'_>, outlook: &Outlook, now: i64) -> R
 /// messages that seem available. Only the rate limit changes the caller's estimate `next` if that is in the future. A
 /// delivery hint (a row that points pops to a partition) does not prove that messages are available, because it stays
 /// during a lease.
-fn skip_in_use(tables: &Tables, queue: &Queue, group: &Subscription, next: NextDelivery, upto: i64) -> NextDelivery {
-    let (now, estimate) = (clock::now(), next?);
+fn skip_in_use(
+    tables: &Tables,
+    queue: &Queue,
+    group: &Subscription,
+    next: NextDelivery,
+    now: i64,
+    upto: i64,
+) -> NextDelivery {
+    let estimate = next?;
     if let Some(end) = rate_limited_until(tables, queue, group) {
         return Some(end.max(estimate)).filter(|&time| time <= upto);
     }

@@ -33,6 +33,8 @@ pub struct WatchedQueue {
     pub qid: i64,
     /// When the group may find a message, or `None` if not within the next [`MAX_SLEEP_MS`].
     at: Option<i64>,
+    /// Whether that time had come when the check began. The time to look again can pass during a slow check.
+    is_ready: bool,
     has_group: bool,
     quiet: Option<QuietGroup>,
 }
@@ -114,8 +116,7 @@ impl Wait {
             let generation = invalidation::list_generation();
             let existing = commits.with_snapshot(|| self.check())?;
             let now = clock::now();
-            let mut ready: Vec<WatchedQueue> =
-                existing.iter().filter(|queue| queue.at.is_some_and(|at| at <= now)).cloned().collect();
+            let mut ready: Vec<WatchedQueue> = existing.iter().filter(|queue| queue.is_ready).cloned().collect();
             // If the group or its queue was dropped, let the consumer pop, which subscribes the group again.
             for before in last_check.iter().filter(|before| before.has_group) {
                 let is_dropped = !existing.iter().any(|queue| queue.name == before.name && queue.has_group);
@@ -192,10 +193,11 @@ impl Wait {
             let quiet = group.as_ref().and_then(|group| QuietGroup::find(&tables, &queue, group.gid, now, self.end));
             let at = match &group {
                 Some(_) if quiet.is_some() => None,
-                Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, upto),
-                None => next_delivery::of_new_waiting_group(&tables, &queue, &self.group),
+                Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, now, upto),
+                None => next_delivery::of_new_waiting_group(&tables, &queue, &self.group, now),
             };
-            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, has_group: group.is_some(), quiet });
+            let (is_ready, has_group) = (at.is_some_and(|at| at <= now), group.is_some());
+            existing.push(WatchedQueue { name: name.clone(), qid: queue.qid, at, is_ready, has_group, quiet });
         }
         // These records are queen's own, so the commit need not wait for the disk or a standby.
         transaction::end_call();
