@@ -49,6 +49,23 @@ async fn a_pause_ends_only_for_the_named_group_and_only_with_the_commit() {
     db.verify().await;
 }
 
+#[tokio::test]
+async fn a_message_that_the_queue_holds_back_is_waiting_also_after_a_later_one_is_cancelled() {
+    for option in ["delayedProcessing", "windowBuffer"] {
+        let db = Db::new().await;
+        db.run(&format!(r#"SELECT queen.configure('q', '{{"parallel": "all", "{option}": 600}}')"#)).await;
+        assert_eq!(db.pop(POP).await.ids, "");
+        let first = db.rows("SELECT message_id FROM queen.push('q', '1')").await;
+        let second = db.rows("SELECT message_id FROM queen.push('q', '2')").await;
+        assert_eq!(db.rows(&format!("SELECT queen.cancel('q', '{second}', 'g')")).await, "cancelled");
+        assert_eq!(db.pop(POP).await.ids, "");
+        assert_eq!(db.rows(&format!("SELECT queen.run_now('q', '{first}')")).await, "waiting", "{option}");
+        let counts = r#"SELECT c ->> 'waiting', c ->> 'retrying' FROM queen.count_jobs('{"queue": "q"}') c"#;
+        assert_eq!(db.rows(counts).await, "1|0", "{option}");
+        assert_eq!(db.rows(AUDIT).await, "");
+    }
+}
+
 #[queen_tests::on_both_engines]
 async fn the_commit_tells_waiting_consumers() {
     let db = Db::new().await;

@@ -2,6 +2,7 @@
 
 use crate::broker::position::progress::Progress;
 use crate::broker::position::{Consumer, busy_partitions};
+use crate::broker::storage::delivery_hints;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::delivery::{self, Delivery};
@@ -21,9 +22,10 @@ pub struct Span {
 }
 
 impl Span {
-    pub fn of(delivery: Delivery, now: i64) -> Self {
+    pub fn of(consumer: &Consumer<'_>, delivery: Delivery, now: i64) -> Self {
+        let is_pausing = || delivery.due_at > now && !waits_for_queue(consumer, &delivery);
         // Without any of these, a consumer has only released the messages, or a cancel has listed them.
-        let has_started = delivery.attempts > 0 || delivery.deferrals > 0 || delivery.due_at > now;
+        let has_started = delivery.attempts > 0 || delivery.deferrals > 0 || is_pausing();
         let state = match has_started {
             _ if delivery.is_leased(now) => LiveState::Running,
             true => LiveState::Retrying,
@@ -46,15 +48,27 @@ impl Span {
     }
 }
 
+/// Returns whether only `delayedProcessing` or `windowBuffer` holds a stored delivery back. A pop postpones the messages
+/// that a cancel has listed until then, so their delivery looks like that of a release with a delay.
+fn waits_for_queue(consumer: &Consumer<'_>, delivery: &Delivery) -> bool {
+    let Consumer { tables, queue, .. } = *consumer;
+    let delay = i64::from(queue.options.delayed_processing) * 1_000_000;
+    let is_held =
+        |stored_at| delivery.due_at <= stored_at + delay || delivery.due_at == delivery_hints::due_at(queue, stored_at);
+    delivery.tid.is_some()
+        && queue.options.hold_seconds() > 0
+        && segment::at_or_after(tables, delivery.pid, delivery.first).is_some_and(|head| is_held(head.created_at))
+}
+
 /// Returns all offsets that `progress` has not settled, in their order. The last span has no end.
 pub fn spans(consumer: &Consumer<'_>, progress: Progress) -> Vec<Span> {
     let (Progress { unsettled, ordered, mut upto, .. }, now) = (progress, clock::now());
-    let mut spans: Vec<Span> = unsettled.into_iter().map(|delivery| Span::of(delivery, now)).collect();
+    let mut spans: Vec<Span> = unsettled.into_iter().map(|delivery| Span::of(consumer, delivery, now)).collect();
     if let (Some(cursor), Some(&Span { delivery, .. })) = (ordered, spans.first()) {
         let failing = cursor.failing_offset(consumer.group.conflation);
         if consumer.group.conflation {
             // The messages before it are never delivered.
-            let delivered = Span::of(Delivery { first: failing, last: failing, ..delivery }, now);
+            let delivered = Span::of(consumer, Delivery { first: failing, last: failing, ..delivery }, now);
             (spans, upto) = (vec![Span::waiting(delivery.first, failing - 1), delivered], failing);
         }
         for span in spans.iter_mut().filter(|span| span.state == LiveState::Retrying) {
@@ -147,7 +161,9 @@ impl Page<'_> {
             let from = if self.state == Some(LiveState::Running) { i64::MAX } else { self.from };
             let (trimmed, mut has_room) = (segment::trimmed(tables, pid), self.room());
             delivery::leased_and_next(tables, (gid, pid), from, |one| {
-                one.last <= trimmed || Span::of(*one, clock::now()).state == LiveState::Waiting || has_room(one.due_at)
+                one.last <= trimmed
+                    || Span::of(consumer, *one, clock::now()).state == LiveState::Waiting
+                    || has_room(one.due_at)
             })
         };
         let mut spans = spans(consumer, consumer.progress_with(clock::now(), stored));

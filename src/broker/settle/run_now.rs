@@ -1,6 +1,7 @@
 //! Ends the wait of a scheduled message, or the pause before a retry.
 
 use super::parallel;
+use crate::broker::inspect::received::Span;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::broker::storage::{delivery_hints, find_message};
@@ -11,6 +12,7 @@ use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::{dlq_event, partition, queue, subscription, timer};
 use queen_core::id;
+use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::QueueOptions;
 use serde_json::json;
 
@@ -98,7 +100,7 @@ fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
         let delivery = match consumer.delivery_state_of(offset) {
             State::Settled => return Outcome::Done,
             State::Unsettled(delivery) if delivery.is_leased(clock::now()) => return Outcome::Running,
-            State::Unsettled(delivery) if delivery.due_at > clock::now() => delivery,
+            State::Unsettled(delivery) if is_pausing(consumer, delivery) => delivery,
             _ => return Outcome::Waiting,
         };
         let has_ended = match delivery.tid {
@@ -110,6 +112,11 @@ fn end_pause(consumer: &Consumer<'_>, offset: i64) -> Outcome {
         }
         pgrx::check_for_interrupts!();
     }
+}
+
+fn is_pausing(consumer: &Consumer<'_>, delivery: Delivery) -> bool {
+    let now = clock::now();
+    delivery.due_at > now && Span::of(consumer, delivery, now).state == LiveState::Retrying
 }
 
 /// Returns `false` if another transaction has changed the delivery first.

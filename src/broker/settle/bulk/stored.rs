@@ -23,7 +23,7 @@ pub(super) fn cancel(consumer: &Consumer<'_>, offsets: &[i64], filter: &JobFilte
         if filter.has_state(LiveState::Waiting) { take_unreceived(&mut held, offsets) } else { Vec::new() };
     delivery_hints::write_position(consumer, &held);
     let mut deliveries = delivery::of_partition(tables, gid, pid);
-    deliveries.retain(|one| filter.has_state(Span::of(*one, clock::now()).state));
+    deliveries.retain(|one| filter.has_state(Span::of(consumer, *one, clock::now()).state));
     for (first, last) in unreceived {
         let size = 1 + (last - first) / MAX_EARLIER_ROWS;
         let part = |first| Delivery::new(gid, pid, clock::now(), first, last.min(first + size - 1));
