@@ -208,6 +208,10 @@ impl History {
                 position.failures = Failures::default();
                 continue;
             };
+            if attempt.is_none() && !conflates {
+                // A hole can lie before the batch.
+                position.settle_up_to(offset - 1);
+            }
             let progress = position.messages.entry(offset).or_default();
             progress.attempts += 1;
             // All rows have the attempt of the first message, and only the first can have failed.
@@ -222,9 +226,7 @@ impl History {
         }
         let last = offsets[offsets.len() - 1];
         if lease.is_some() {
-            // A hole can follow the messages that the pop has given up.
-            let leased = (position.floor + 1..=last).filter(|at| conflates || taken.contains_key(at));
-            leased.for_each(|at| position.messages.entry(at).or_default().lease = lease.clone());
+            (position.floor + 1..=last).for_each(|at| position.messages.entry(at).or_default().lease = lease.clone());
         } else {
             position.settle_up_to(last);
             position.failures = Failures::default();
