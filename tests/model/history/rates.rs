@@ -13,6 +13,7 @@ pub struct CountedPop {
     at: Moment,
     /// The period at the time of the pop. A longer one need not bring it back.
     period: i64,
+    limit: i64,
     messages: i64,
 }
 
@@ -34,16 +35,21 @@ impl History {
     /// Checks and records a pop that has delivered `messages` of this queue.
     pub(super) fn count_deliveries(&mut self, state: &State, queue: Name, group: Name, messages: i64) {
         let Some((limit, period)) = rate(state, queue).filter(|_| messages > 0) else { return };
-        let pop = CountedPop { group_id: state.queues[queue].groups[group].id, at: self.now, period, messages };
+        let pop = CountedPop { group_id: state.queues[queue].groups[group].id, at: self.now, period, limit, messages };
         let forgotten_upto = self.rates.forgotten_upto.get(queue).copied().unwrap_or(i64::MIN);
         let open =
             self.held_by_others().filter_map(|hold| if let Hold::Counted(pop) = hold { Some(pop) } else { None });
+        let sure: Vec<&CountedPop> = state.counted_pops.iter().chain(open).collect();
+        // A rolled-back pop leaves its numbers free, and a lower limit looks at fewer of the numbers before them.
+        let misses_earlier =
+            self.rates.pops.iter().any(|old| old.group_id == pop.group_id && old.limit > limit && !sure.contains(&old));
         let counts = |old: &&CountedPop| {
             old.group_id == pop.group_id
                 && old.at.earliest > forgotten_upto
+                && !(misses_earlier && old.limit > limit)
                 && self.now.is_before(old.at.plus(period.min(old.period))).is_sure()
         };
-        let used: i64 = state.counted_pops.iter().chain(open).filter(counts).map(|old| old.messages).sum();
+        let used: i64 = sure.into_iter().filter(counts).map(|old| old.messages).sum();
         ensure!(
             used + messages <= limit,
             "limit: rateLimit is {limit}, but {group} of {queue} gets {messages} after {used}"
