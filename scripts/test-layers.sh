@@ -21,7 +21,7 @@ hint_after_failure="To repeat the random choices, set QUEEN_TEST_SEED=$QUEEN_TES
 assertion_layers=(sql semantics races model durability twin)
 
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
-packages=(--workspace --exclude queen --exclude queen-benches --features queen-jobs/opentelemetry)
+packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
 
 # test_targets layers|others
 # Prints the test programs of tests/Cargo.toml, or those of the other packages.
