@@ -2,6 +2,7 @@
 """Checks that stored data and the SQL interface of queen survive an upgrade. Needs psycopg 3 and a superuser.
 
   fill    --dsn DSN --expect FILE [--freeze]   stores a data set in an empty database, and writes what must stay true
+  load    --dsn DSN --expect FILE              between restore and update: adds the rows that no dump carries
   check   --dsn DSN --expect FILE              compares everything, then pushes and pops on (use a copy: it changes data)
   gaps    --dsn DSN --expect FILE              fails if a dumped table or column is empty, and FILE has no reason for that
   surface --dsn DSN                            prints the public functions, types, views, roles and settings as JSON
@@ -22,13 +23,14 @@ from checks import check
 from gaps import gaps
 from stored_data import fill
 from surface import compat, surface
+from undumped import load
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     commands = parser.add_subparsers(required=True)
     made = {}
-    for command in (fill, check, gaps, surface, compat, schema):
+    for command in (fill, load, check, gaps, surface, compat, schema):
         made[command] = commands.add_parser(command.__name__)
         made[command].add_argument("--dsn", required=True)
         made[command].set_defaults(command=command)
@@ -37,6 +39,8 @@ def main():
         "--freeze", action="store_true", help="keep leases, pauses, plans and timers alive for 50 years"
     )
     made[check].add_argument("--expect", required=True)
+    made[check].add_argument("--only-dumped", action="store_true", help="leave out what `load` adds")
+    made[load].add_argument("--expect", required=True)
     made[gaps].add_argument("--expect", required=True)
     made[compat].add_argument("--surface", required=True)
     made[compat].add_argument(

@@ -10,6 +10,7 @@ from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
 from stored_outcomes import check_outcomes
+from undumped import check_undumped
 
 
 def drain(db, queue, group, partition=None):
@@ -217,6 +218,8 @@ def steps(db, facts):
         yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
     if "outcomes" in facts:
         yield "results stay, and a flow finishes", partial(check_outcomes, db, facts["outcomes"])
+    if "undumped" in facts:
+        yield "claims, requests, rates and errors stay", partial(check_undumped, db, facts["undumped"])
 
     yield "user function that pushes", lambda: expect("queued", db.one("SELECT shop.notify('1')"))
 
@@ -239,6 +242,8 @@ def steps(db, facts):
 def check(options):
     with open(options.expect) as file:
         facts = json.load(file)
+    if options.only_dumped:
+        facts.pop("undumped", None)
     db = Database(options.dsn)
     passed = total = 0
     for name, step in steps(db, facts):

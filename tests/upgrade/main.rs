@@ -29,9 +29,11 @@ fn database_of(cluster: &Cluster, version: &str) -> String {
 }
 
 /// Creates a database with a release and its frozen dump in the shared cluster, as `docs/guides/upgrade.md` describes.
+/// It also gets the rows that the release had, and that no dump carries.
 fn restored(release: &str) -> String {
     let database = database_of(shared_cluster(), release);
     assert_eq!(load_frozen_dump(release, &database), ["schema \"queen\" already exists"]);
+    check("load", &database, &["--expect", frozen(release, "expect.json").to_str().expect("a path")]);
     database
 }
 

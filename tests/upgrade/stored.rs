@@ -11,14 +11,14 @@ fn update_check_restore_and_check(release: &str, database: &str) {
     let copy = cluster.empty_database();
     cluster.pg_restore(&cluster.pg_dump(database, &[]), &copy, &[]);
     let expect = frozen(release, "expect.json");
-    for database in [database, &copy] {
+    for (database, options) in [(database, &[][..]), (&copy, &["--only-dumped"])] {
         assert_eq!(
             cluster.psql(database, "SELECT queen.compatibility()"),
             if release == "0.0.1" { release } else { "" }
         );
         let update = "SELECT updated_from, version FROM queen.version_history WHERE updated_from IS NOT NULL";
         assert_eq!(cluster.psql(database, update), format!("{release}|{CURRENT}"));
-        check("check", database, &["--expect", expect.to_str().expect("a path")]);
+        check("check", database, &[&["--expect", expect.to_str().expect("a path")], options].concat());
     }
 }
 
@@ -84,7 +84,8 @@ fn a_dump_of_each_later_release_needs_only_a_plain_restore() {
     for release in releases().into_iter().filter(|&release| release != "0.0.1") {
         let database = shared_cluster().empty_database();
         assert_eq!(load_frozen_dump(release, &database), [""; 0]);
-        check("check", &database, &["--expect", frozen(release, "expect.json").to_str().expect("a path")]);
+        let expect = frozen(release, "expect.json");
+        check("check", &database, &["--only-dumped", "--expect", expect.to_str().expect("a path")]);
     }
 }
 
@@ -108,7 +109,7 @@ fn the_update_changes_no_stored_value_of_the_newest_release() {
         &database,
         "SELECT c.relname, (SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute
                              WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
-           FROM pg_extension e JOIN pg_class c ON c.oid = ANY (e.extconfig) WHERE c.relkind = 'r' ORDER BY 1",
+           FROM pg_class c WHERE c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r' ORDER BY 1",
     );
     let query = |(table, columns)| {
         format!(

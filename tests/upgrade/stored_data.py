@@ -11,6 +11,7 @@ from psycopg.types.json import Jsonb
 from questions import answer, each_question
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_outcomes
+from undumped import fill_undumped, record_undumped
 
 
 def fill_messages(db, facts):
@@ -250,9 +251,12 @@ def fill(options):
     fill_jobs(db, facts)
     if db.has("open_flow"):
         fill_outcomes(db, facts)
+        fill_undumped(db, facts)
     fill_user_objects(db)
     if options.freeze:
         freeze(db)
+    if "undumped" in facts:
+        record_undumped(db, facts)
     facts["answers"] = {name: answer(db, tenant, sql) for name, tenant, sql in each_question(facts)}
     with open(options.expect, "w") as file:
         json.dump(facts, file, separators=(",", ":"), sort_keys=True)

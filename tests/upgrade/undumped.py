@@ -1,0 +1,95 @@
+"""Stores the rows that no dump carries, but an update must keep. The expect file has them, and `load` puts them back."""
+
+import json
+
+from comparison import expect
+from database import Database
+from psycopg.types.json import Jsonb
+
+TENANT = "00000000-0000-4000-8000-0000000000f2"
+# Installation and restore fill these, and no user's call does.
+LEFT_OUT = ["reserve", "restored_table"]
+
+
+def keep(db, worker, *, is_start):
+    """Declares a schedule and a rate as a worker of the program's version `worker` does. Returns both answers."""
+    n = {"old": 1, "new": 2}[worker]
+    schedule = "SELECT status FROM queen.keep_schedule(%s, %s, 'claimed', 's', %s, '1')"
+    rate = "SELECT status FROM queen.keep_rate(%s, %s, 'claimed', %s::int, 1)"
+    return [db.one(schedule, worker, is_start, f"0 {n} 29 2 *"), db.one(rate, worker, is_start, n)]
+
+
+def fill_undumped(db, facts):
+    with db.as_tenant(TENANT):
+        db.configure("limited", rateLimit=1, ratePeriodSeconds=3600)
+        resting = str(db.push("limited", "Default", "resting", 1)["message_id"])
+        db.push("limited", "Default", "over the limit", 2)
+        db.rows("SELECT queen.nack(%s, 'resting', 'later', delay => '6 days')", db.pop("limited", "g")[0]["lease_id"])
+
+        db.configure("watched", groupIdleSeconds=2_000_000_000)
+        db.pop("watched", "g")
+
+        db.configure("guarded", requireDiscardApproval=True)
+        for n in range(2):
+            db.push("guarded", "p", f"probe-{n}", n)
+            db.bury("guarded", "g", "p", "probe")
+        db.act_as("ada")
+        asking = "SELECT queen.dlq_request_discard(NULL, 'test', 'our probes', %s) ->> 'requestId'"
+        request = db.one(asking, Jsonb({"queue": "guarded"}))
+        db.rows("RESET queen.actor")
+
+        for worker in ("old", "new"):
+            report = Jsonb({"jobTypes": [f"job of {worker}"]})
+            db.rows("SELECT queen.report_worker(%s, 'g', '{claimed}', %s)", worker, report)
+            keep(db, worker, is_start=True)
+    facts["undumped"] = {"resting": resting, "request": request}
+
+
+def record_undumped(db, facts):
+    """Writes the rows of each table that is not dumped into the facts, with deadlines that do not pass."""
+    for table, column in [
+        ("discard_request", "expires_at"),
+        ("worker_claim", "seen_at"),
+        ("worker_report", "seen_at"),
+    ]:
+        db.rows(f"UPDATE queen.{table} SET {column} = {column} + '18000 days'")
+    tables = """SELECT array_agg(c.relname::text) FROM pg_class c, pg_extension e
+                 WHERE e.extname = 'queen' AND c.relnamespace = 'queen'::regnamespace AND c.relkind = 'r'
+                   AND c.oid <> ALL (e.extconfig) AND c.relname <> ALL (%s)"""
+    rows = {table: db.one(f"SELECT json_agg(t)::text FROM queen.{table} t") for table in db.one(tables, LEFT_OUT)}
+    empty = [table for table in rows if rows[table] is None]
+    assert not empty, f"the data set has nothing in {empty}"
+    facts["undumped"]["rows"] = rows
+
+
+def load(options):
+    """The extension must still have the version of the dump."""
+    with open(options.expect) as file:
+        tables = json.load(file).get("undumped", {}).get("rows", {})
+    db = Database(options.dsn)
+    for table, rows in tables.items():
+        db.rows(f"DELETE FROM queen.{table}")
+        db.rows(f"INSERT INTO queen.{table} SELECT * FROM json_populate_recordset(NULL::queen.{table}, %s)", rows)
+    if "rate_window" in tables:
+        # A pop disregards deliveries that are dated in the future, so these cannot be moved ahead.
+        db.rows("UPDATE queen.rate_window SET at = now()")
+    print(f"{len(tables)} tables loaded")
+    return 0
+
+
+def check_undumped(db, facts):
+    with db.as_tenant(TENANT):
+        expect("later", db.one("SELECT error FROM queen.job_result('limited', %s::uuid, 'g')", facts["resting"]))
+        expect([], db.pop("limited", "g"))
+
+        has_handler = "SELECT queen.has_handler('claimed', 'g', %s, 'old')"
+        expect([True, False], [db.one(has_handler, job) for job in ("job of new", "other")])
+        expect(["superseded"] * 2, keep(db, "old", is_start=False))
+        db.rows("""SELECT queen.report_worker('new', 'g', '{claimed}', '{"stopped": true}')""")
+        expect(["changed"] * 2, keep(db, "old", is_start=False))
+
+        request = {"records": 2, "requested_by": "ada", "note": "our probes"}
+        expect([request], db.rows("SELECT * FROM queen.discard_requests"))
+        db.act_as("bob")
+        expect(2, db.one("SELECT queen.dlq_approve_discard(%s::uuid)", facts["request"]))
+        db.rows("RESET queen.actor")
