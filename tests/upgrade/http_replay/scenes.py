@@ -11,7 +11,7 @@ from server import ADA, GRACE
 
 API = "/api/v1"
 NO_SUCH_ID = "0190aaaa-0000-7000-8000-000000000000"
-IDS = ["partitionId", "transactionId", "leaseId", "id", "fingerprint", "planId", "messageId"]
+IDS = ["partitionId", "transactionId", "leaseId", "id", "fingerprint", "planId", "messageId", "flowId"]
 PAYLOAD = {"n": 1, "order": 1007, "job_type": "mail"}
 
 
@@ -87,6 +87,16 @@ class Scene:
     def delayed_job(self):
         self.values["messageId"] = self.sql("SELECT message_id FROM queen.push('<queue>', '1', delay => '1 day')")
 
+    def job_with_result(self):
+        self.push()
+        message = self.pop()
+        self.values["messageId"] = message["id"]
+        self.sql(f"SELECT queen.ack_with_result('{message['leaseId']}', '{message['transactionId']}', '1')")
+
+    def flow(self):
+        self.values["flowId"] = self.sql("SELECT queen.open_flow('<queue>', '1')")
+        self.sql("SELECT queen.push_to_flow('<flowId>', '<queue>', '1')")
+
     def plan(self, **selection):
         body = {"reason": "r", "remediation": "r", **(selection or {"filter": {"queue": "<queue>"}})}
         self.values["planId"] = self.call("POST", "/dlq/plans", body, GRACE)["planId"]
@@ -130,12 +140,15 @@ class Scene:
             self.schedule()
             self.delayed_job()
             self.sql("""SELECT queen.report_worker('w', '<group>', '{<queue>}', '{"leases": ["<leaseId>"]}')""")
+        if f"GET {API}/flows/{{flowId}}" in operations:
+            self.flow()
 
 
 # The first pattern that an operation matches gives the steps of its scene.
 STEPS = [
     (r"/pop$", [Scene.configure, Scene.backlog]),
     (r"/pop/", [Scene.backlog]),
+    (r"/result/reveal$", [Scene.job_with_result]),
     (r"/(ack|ack/batch|extend|transaction|traces|reveal)$", [Scene.lease]),
     (r"/discard-requests/", [Scene.dead_letter, Scene.discard_request]),
     (r"/plans/.*/approve", [Scene.require_approval, Scene.dead_letter, Scene.plan]),
