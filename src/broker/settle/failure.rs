@@ -15,7 +15,6 @@ use queen_core::failure::classify::{classify, read_report};
 use queen_core::jobs::outcome::{JobResult, Outcome};
 use queen_core::names;
 use queen_core::secrets::mask;
-use queen_core::segment::transaction_hash;
 
 /// Maximum pause before a retry, in milliseconds: a hundred years. The pause doubles with each failure, so the time of
 /// the retry could overflow without a limit.
@@ -70,11 +69,8 @@ pub fn pause_end(consumer: &Consumer<'_>, delay: Option<i64>, failures: Option<i
         return Some(now.saturating_add(delay));
     }
     let (failures, timing) = (failures?, RetryTiming::of(&consumer.queue.options));
-    let random = || {
-        // The process id gives messages that fail at the same time in different sessions different pauses.
-        let seed = format!("{now} {:?} {}", consumer.ids(), std::process::id());
-        (transaction_hash(&seed) >> 11) as f64 / (1u64 << 53) as f64
-    };
+    // The first 32 bits of such an id are random.
+    let random = || f64::from(uuid::Uuid::new_v4().as_fields().0) / f64::from(u32::MAX);
     let pause = timing.delay(failures, if timing.jitter > 0.0 { random() } else { 0.5 });
     (pause > 0).then(|| now + pause.min(MAX_PAUSE) * 1000)
 }

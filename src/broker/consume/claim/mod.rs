@@ -20,6 +20,7 @@ use crate::tables::lease_count::{self, Full, Leases, Purpose};
 use crate::tables::partition::Partition;
 use queen_core::delivery::ack::Lease;
 use queen_core::id::lease_id;
+use std::cell::Cell;
 
 /// What a pop may still claim, and how it leases it.
 pub struct ClaimRequest {
@@ -59,10 +60,22 @@ impl ClaimRequest {
             return None;
         }
         let (gid, pid) = consumer.ids();
-        let id = *self.lease_id.get_or_insert_with(|| lease_id(clock::to_unix(now), gid, pid));
+        let id = *self.lease_id.get_or_insert_with(|| lease_id(clock::to_unix(unused_time(now)), gid, pid));
         let seconds = self.lease_seconds.unwrap_or(consumer.queue.options.lease_time);
         Some(Lease { id, batch_end, expires_at: now + i64::from(seconds) * 1_000_000 })
     }
+}
+
+/// Returns `now`, or a few microseconds more if this backend has used that time for a lease id. With a coarse clock,
+/// the leases of one `pop_each` would otherwise be the same.
+fn unused_time(now: i64) -> i64 {
+    /// If the last time is further ahead, the clock has been set back.
+    const MAX_LEAD: i64 = 1_000_000;
+    thread_local! {
+        static LAST: Cell<i64> = const { Cell::new(0) };
+    }
+    LAST.set(if (0..MAX_LEAD).contains(&(LAST.get() - now)) { LAST.get() + 1 } else { now });
+    LAST.get()
 }
 
 /// Consecutive messages that a pop has claimed from one partition.

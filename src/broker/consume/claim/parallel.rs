@@ -71,7 +71,9 @@ fn is_turn_of_new(due: &Due, now: i64) -> bool {
         return false;
     };
     IN_A_ROW.set(IN_A_ROW.get().saturating_add(1));
-    IN_A_ROW.get().max(first.attempts.saturating_add(first.deferrals)) > MAX_PRECEDENCE && now & 1 == 0
+    // The last bit of a coarse clock never changes, so take a hash of the time.
+    let coin = xxhash_rust::xxh3::xxh3_64(&now.to_le_bytes()) & 1 == 0;
+    IN_A_ROW.get().max(first.attempts.saturating_add(first.deferrals)) > MAX_PRECEDENCE && coin
 }
 
 struct Pop<'a, 'h> {
