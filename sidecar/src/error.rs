@@ -12,10 +12,9 @@ use std::fmt::Display;
 const NO_MEMORY: &str = "no_room";
 const NO_MEMORY_RETRY_SECONDS: u16 = 1;
 
-/// SQLSTATEs of errors caused by the client: invalid or too deeply nested values, and unsupported calls. If queues are sharded, queen raises
-/// `0A000` (not supported) for a function call that involves several shards.
-const CLIENT_ERRORS: [&str; 11] =
-    ["0A000", "22003", "22007", "22008", "22015", "22021", "22023", "22P02", "22P05", "42601", "54001"];
+/// SQLSTATEs and classes of errors caused by the client: invalid or too deeply nested values, and unsupported calls. A
+/// router raises `0A000` (not supported) for a call that involves several shards.
+const CLIENT_ERRORS: [&str; 4] = ["0A000", "22", "42601", "54001"];
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Problem {
@@ -107,7 +106,7 @@ impl CallError {
             CallError::TooLarge { .. } => return StatusCode::BAD_REQUEST,
             CallError::NoConnection | CallError::Lost => return StatusCode::INTERNAL_SERVER_ERROR,
         };
-        if CLIENT_ERRORS.contains(&state.as_str()) {
+        if CLIENT_ERRORS.iter().any(|start| state.starts_with(start)) {
             return StatusCode::BAD_REQUEST;
         }
         match self.kind() {
@@ -154,7 +153,7 @@ mod tests {
 
     #[test]
     fn values_that_postgresql_cannot_store_are_400() {
-        for state in ["22008", "22021", "22P05"] {
+        for state in ["22008", "22009", "2201B", "22021", "22P05"] {
             assert_eq!(status(state), StatusCode::BAD_REQUEST, "{state}");
         }
     }

@@ -313,3 +313,11 @@ async fn dead_letter_is_unconsumed_and_can_be_leased_after_a_seek() {
     pop().await;
     assert_eq!(progress().await, (0, true));
 }
+
+#[tokio::test]
+async fn an_impossible_time_zone_is_the_fault_of_the_caller() {
+    let http = crate::shared_sidecar();
+    for path in ["messages", "dlq/list", "analytics/history"] {
+        http.get(&format!("/api/v1/{path}?from=2026-01-01T00:00:00%2B99:99")).await.expect(400);
+    }
+}
