@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import pg from "pg";
-import { isEncrypted } from "./encryption.js";
+import { isEncrypted, refusalOfCertificate } from "./encryption.js";
 import type { Servers } from "./servers.js";
 import { after, now, within } from "./waiting.js";
 
@@ -200,14 +200,17 @@ export class Connection {
 
   async #logIn(server: pg.ClientConfig): Promise<Client> {
     let failure: unknown;
+    let refusal: string | undefined;
     const ways = [server];
     for (const way of ways) {
       if (this.#isClosed) throw new Error("the worker has stopped");
       try {
         const client = await this.#open(server, way);
         if (way === server) this.#servers.warnOfUnusedVariables(server);
+        if (refusal) this.#servers.warnOfWeakerCheck(way, refusal);
         return client;
       } catch (error) {
+        refusal ??= refusalOfCertificate(error);
         this.#cut(this.#client);
         if (!mayBeAboutEncryption(error, way)) throw error;
         // The server's own refusal says more than that it has no TLS.

@@ -81,3 +81,16 @@ export function unusedVariables(config: ClientConfig, parameters: Parameters): s
     ? unused.filter((name) => name !== "PGSSLROOTCERT")
     : unused;
 }
+
+/** Returns the code with which a handshake has failed. The errors of PostgreSQL and of `pg` itself are no such failure. */
+export function refusalOfCertificate(error: unknown): string | undefined {
+  const { code, severity } = Object(error) as { code?: unknown; severity?: unknown };
+  return typeof code === "string" && severity === undefined ? code : undefined;
+}
+
+/** Says what one of the other ways leaves out, if it checks less than `pg` does. */
+export function weaknessOf({ ssl }: ClientConfig): string | undefined {
+  if (typeof ssl !== "object") return ssl ? undefined : "without TLS";
+  if (ssl.rejectUnauthorized === false) return "without checking the certificate";
+  return ssl.checkServerIdentity ? "without checking the server's name" : undefined;
+}

@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import type { ClientConfig } from "pg";
 import { parse, toClientConfig } from "pg-connection-string";
-import { otherWays, type Parameters, unusedVariables } from "./encryption.js";
+import { otherWays, type Parameters, unusedVariables, weaknessOf } from "./encryption.js";
 import { isObject } from "./input.js";
 import type { Logger } from "./log.js";
 import type { ConnectionOptions } from "./settings.js";
@@ -70,11 +70,24 @@ export class Servers {
     if (!this.#hasOwnTls) this.#warn(unusedVariables(server, this.#parameters));
   }
 
+  /** Is called after a login in another way, if the server's certificate was refused before. */
+  warnOfWeakerCheck(way: ClientConfig, refusal: string): void {
+    const weakness = weaknessOf(way);
+    if (!weakness) return;
+    this.#warnOnce(
+      `TLS with a checked certificate has failed (${refusal}), so the worker has connected ${weakness}, as its sslmode ` +
+        "allows; to forbid that, write sslmode=verify-full, and name the authority in sslrootcert",
+    );
+  }
+
   #warn(names: string[]): void {
-    const list = names.join(", ");
-    if (!list || this.#warned.has(list)) return;
-    this.#warned.add(list);
-    this.logger?.warn(`the worker connects with the driver pg, and does not obey: ${list}`);
+    if (names.length) this.#warnOnce(`the worker connects with the driver pg, and does not obey: ${names.join(", ")}`);
+  }
+
+  #warnOnce(text: string): void {
+    if (this.#warned.has(text)) return;
+    this.#warned.add(text);
+    this.logger?.warn(text);
   }
 }
 

@@ -28,7 +28,7 @@ after(() => {
 });
 
 /** Returns `tls`, `plain` or `refused`, and the names of what the worker does not obey. */
-async function connect(text: string, variables: string, server: number): Promise<[string, string]> {
+async function connect(text: string, variables: string, server: number, lines: string[] = []): Promise<[string, string]> {
   const fill = (part: string) =>
     part
       .replace("{URL}", "postgresql://ada:s3cret@{H}:{P}/shop")
@@ -47,7 +47,6 @@ async function connect(text: string, variables: string, server: number): Promise
   );
   for (const name of Object.keys(process.env)) if (name.startsWith("PG")) delete process.env[name];
   Object.assign(process.env, { HOME: folder }, pairs);
-  const lines: string[] = [];
   const logger = { info() {}, error() {}, warn: (line: string) => void lines.push(line) };
   const worker = new Worker({ jobs: [job({ queue: "q", name: "task" }, () => {})], logger });
   const result = await worker.declare(fill(text)).then(
@@ -57,7 +56,7 @@ async function connect(text: string, variables: string, server: number): Promise
       return "refused";
     },
   );
-  return [result, lines.map((line) => line.split("does not obey: ")[1]).join(", ")];
+  return [result, lines.flatMap((line) => line.split("does not obey: ").slice(1)).join(", ")];
 }
 
 /** The worker would look up the host's name, or take the default host, so these lines never reach the test's servers. */
@@ -111,6 +110,22 @@ const CASES = [
   ["{URL}", "PGSSLMODE=verify-full PGSSLROOTCERT={F}/ca.crt", "tls refused", ""],
   ["{URL}", "PGSSLMODE=require PGSSLROOTCERT=system", "refused refused", ""],
 ] as const;
+
+test("a worker warns if it logs in although it has refused the certificate", async () => {
+  for (const [text, variables, server, weaknesses] of [
+    ["{URL}?sslmode=prefer", "", 0, ["without checking the certificate"]],
+    ["{URL}", "PGSSLMODE=require", 0, ["without checking the certificate"]],
+    ["{URL}", "PGSSLMODE=require PGSSLROOTCERT={F}/ca.crt", 0, ["without checking the server's name"]],
+    ["{URL}", "PGSSLMODE=verify-full PGSSLROOTCERT={F}/ca.crt", 0, []],
+    ["{URL}?sslmode=prefer", "", 1, []],
+  ] as const) {
+    const warnings: string[] = [];
+    const [result] = await connect(text, variables, server, warnings);
+    assert.notEqual(result, "refused");
+    const found = warnings.map((line) => /has connected (.*?),/.exec(line)?.[1]);
+    assert.deepEqual(found, weaknesses, `${text} ${variables}`);
+  }
+});
 
 for (const [text, variables, results, unobeyed] of CASES) {
   test(`${text} ${variables} gives ${results}`, async () => {
