@@ -1,5 +1,5 @@
 #!/bin/bash
-# Packs the libraries for jobs: a wheel, an npm package, and the crates queen-jobs and queen-connect.
+# Packs the libraries for jobs: a wheel and its source package, an npm package, and the crates queen-jobs and queen-connect.
 #   package-libraries.sh [FOLDER]    the default is target/package/
 # QUEEN_REPOSITORY   the web address of the repository, which the packages then name and link to
 set -euo pipefail
@@ -21,9 +21,10 @@ ln -s "$root/clients/typescript/node_modules" "$copy/clients/typescript/"
 python scripts/link_packages.py "$copy"
 cd "$copy"
 
-pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir "$out" clients/python
+# This builds the wheel from the source package, and so checks that.
+python -m build --no-isolation --outdir "$out" clients/python >/dev/null
 (cd clients/typescript && npm pack --silent --pack-destination "$out" >/dev/null)
 # `make test-install` builds a program from these files.
 "${CARGO:-cargo}" package --quiet --locked --allow-dirty --no-verify --target-dir target -p queen-connect -p queen-jobs
 cp target/package/*.crate "$out"
-ls "$out"/*.whl "$out"/*.tgz "$out"/*.crate
+ls "$out"/queen_jobs-* "$out"/*.tgz "$out"/*.crate

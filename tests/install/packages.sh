@@ -108,6 +108,16 @@ crate() {
     cargo add --quiet queen-jobs "$@"
     cargo add --quiet serde --features derive
     cargo add --quiet tokio --features full
+    first_rust_job
+}
+
+crate_from_clone() {
+    QUEEN=$work/clone PATH=$bin:$PATH sh -ec "$(first_block crates/queen-jobs/README.md sh)"
+    cd hello
+    first_rust_job
+}
+
+first_rust_job() {
     first_block crates/queen-jobs/README.md rust >src/main.rs
     cargo build --quiet
     await 'Hello, Grace!' "$CARGO_TARGET_DIR/debug/hello"
@@ -130,13 +140,26 @@ python_package() {
 npm_package() {
     echo '{"type": "module"}' >package.json
     npm install --silent --no-audit --no-fund "$1" zod
+    first_typescript_job
+}
+
+pnpm_package_from_git() {
+    local commands
+    echo '{"type": "module"}' >package.json
+    npm install --silent --no-audit --no-fund --prefix "$work/pnpm" pnpm@12.31.0
+    commands=$(first_block clients/typescript/README.md sh)
+    PATH=$work/pnpm/node_modules/.bin:$PATH sh -ec "${commands/URL#COMMIT/$git_url#$(git -C "$root" rev-parse HEAD)}"
+    first_typescript_job
+}
+
+first_typescript_job() {
     first_block clients/typescript/README.md ts >hello.ts
     "$root/clients/typescript/node_modules/.bin/tsc" --noCheck --module nodenext --target es2022 hello.ts
     await 'welcome, ada@example.com' node hello.js
 }
 
 # npm cannot install a subfolder of a repository.
-npm_package_from_git() {
+npm_package_from_clone() {
     local here=$PWD
     (cd "$work/clone/clients/typescript" && npm ci --silent && npm pack --silent --pack-destination "$here" >/dev/null)
     npm_package "./queen-jobs-$version.tgz"
@@ -155,10 +178,13 @@ check "extension from git" extension make --silent -C "$work/clone" install
 check "extension from its archive" extension "$work/$archive/install.sh" "$pg_config"
 check "sidecar from its archive" in_new_database sidecar "$work/$archive/bin/queen"
 check "Python from its wheel" in_new_database python_package "$packages/queen_jobs-$version-py3-none-any.whl"
+check "Python from its source package" in_new_database python_package "$packages/queen_jobs-$version.tar.gz"
 check "Python from git" in_new_database python_package "git+$git_url#subdirectory=clients/python"
 check "TypeScript from its package" in_new_database npm_package "$packages/queen-jobs-$version.tgz"
-check "TypeScript from git" in_new_database npm_package_from_git
+check "TypeScript from git" in_new_database pnpm_package_from_git
+check "TypeScript from a clone" in_new_database npm_package_from_clone
 check "crate from its package" in_new_database crate_from_package
+check "crate from a clone" in_new_database crate_from_clone
 check "crate from git" in_new_database crate --git "$git_url"
 check "sidecar from git" in_new_database sidecar_from_git
 finish_steps
