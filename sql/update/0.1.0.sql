@@ -35,15 +35,3 @@ FOR item IN SELECT p.oid::regprocedure AS signature, p.prorettype::regtype AS re
     RAISE WARNING 'function % returns the type %, which has new columns', item.signature, item.result
           USING HINT = 'Run its CREATE OR REPLACE FUNCTION again, or it may return too few columns.';
 END LOOP;
-
--- These views now call another function with their reader's rights. Whoever was granted a view gets its function.
-SELECT coalesce(changed_rights, '[]') || coalesce(jsonb_agg(jsonb_build_object(
-           'class', 'pg_proc'::regclass::oid, 'name', v.function, 'granted', true, 'grantee', g.grantee,
-           'privilege_type', 'EXECUTE', 'is_grantable', false)), '[]')
-  INTO changed_rights
-  FROM (VALUES ('queen.queues', 'queen.depth'), ('queen.consumer_groups', 'queen.depth'),
-               ('queen.partitions', 'queen.offset_before'), ('queen.group_partitions', 'queen.offset_before')) v(view, function),
-       LATERAL (SELECT c.grantee FROM jsonb_to_recordset(changed_rights) c(name text, granted boolean, grantee oid)
-                 WHERE c.name = v.view AND c.granted
-                 UNION
-                SELECT (aclexplode(a.attacl)).grantee FROM pg_attribute a WHERE a.attrelid = v.view::regclass) g;

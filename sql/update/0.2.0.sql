@@ -23,7 +23,3 @@ FOR item IN SELECT p.oid::regprocedure AS signature, p.prorettype::regtype AS re
     RAISE WARNING 'function % returns the type %, which has new columns', item.signature, item.result
           USING HINT = 'Run its CREATE OR REPLACE FUNCTION again, or it may return too few columns.';
 END LOOP;
-
--- The libraries for jobs enqueue with push_items, so whatever administrators have granted or revoked for push applies to it.
-changed_rights := changed_rights || (SELECT coalesce(jsonb_agg(r || '{"name": "queen.push_items"}'), '[]')
-                                       FROM jsonb_array_elements(changed_rights) r WHERE r ->> 'name' = 'queen.push');

@@ -129,6 +129,7 @@ SELECT jsonb_agg(to_jsonb(d) || jsonb_build_object('name', m.name)) INTO changed
  WHERE d.grantee <> m.owner;
 
 @STEPS@
+@INHERITED_RIGHTS@
 -- Rename the outdated objects, because other objects may still depend on them.
 suffix := '_' || replace(from_release, '.', '_');
 FOR item IN SELECT * FROM @MEMBERS@ m WHERE replace(m.name, '"', '') = ANY (outdated) LOOP
@@ -171,10 +172,11 @@ END LOOP;
 initial_rights := ARRAY(SELECT i FROM pg_init_privs i JOIN @MEMBERS@ m ON (i.classoid, i.objoid, i.objsubid) = (m.class, m.oid, 0));
 initial_holders := ARRAY(SELECT s FROM pg_shdepend s JOIN @MEMBERS@ m ON (s.classid, s.objid, s.objsubid) = (m.class, m.oid, 0)
                           WHERE s.deptype = 'i' AND s.dbid = (SELECT oid FROM pg_database WHERE datname = current_database()));
+-- Revocations come last, so that an inherited grant undoes none.
 FOR item IN SELECT c.*, replace(m.kind, 'VIEW', 'TABLE') AS kind
               FROM jsonb_to_recordset(changed_rights)
                    c(class oid, name text, granted boolean, grantee oid, privilege_type text, is_grantable boolean)
-              JOIN @MEMBERS@ m USING (class, name) LOOP
+              JOIN @MEMBERS@ m USING (class, name) ORDER BY c.granted DESC LOOP
     EXECUTE format(CASE WHEN item.granted THEN 'GRANT %s ON %s %s TO %s %s' ELSE 'REVOKE %s ON %s %s FROM %s' END,
                    item.privilege_type, item.kind, item.name,
                    CASE item.grantee WHEN 0 THEN 'PUBLIC' ELSE item.grantee::regrole::text END,

@@ -14,3 +14,18 @@ pub fn older() -> Vec<&'static str> {
 pub fn frozen(release: &str, file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(release).join(file)
 }
+
+/// Returns the SQL that creates a login, and grants it each function and view of one of queen's roles by itself.
+pub fn grant_singly(role: &str, login: &str) -> String {
+    format!(
+        "CREATE ROLE {login} LOGIN; GRANT USAGE ON SCHEMA queen TO {login};
+         DO $$ DECLARE what text; BEGIN
+           FOR what IN SELECT 'EXECUTE ON ROUTINE ' || oid::regprocedure FROM pg_proc
+                        WHERE pronamespace = 'queen'::regnamespace AND has_function_privilege('{role}', oid, 'EXECUTE')
+                       UNION ALL
+                       SELECT 'SELECT ON ' || oid::regclass FROM pg_class
+                        WHERE relnamespace = 'queen'::regnamespace AND has_table_privilege('{role}', oid, 'SELECT')
+           LOOP EXECUTE 'GRANT ' || what || ' TO {login}'; END LOOP;
+         END $$"
+    )
+}

@@ -37,6 +37,7 @@ pub fn of_queen(folder: &Path, releases: &[Release], current: &Release) -> Resul
         .replace("@VERSION@", &current.version)
         .replace("@CATALOGS@", &catalogs.join(",\n            "))
         .replace("@STEPS@", &steps)
+        .replace("@INHERITED_RIGHTS@", &read(&folder.join("inherited_rights.sql"))?)
         .replace("@OBJECTS@", &again(objects))
         .replace("@RIGHTS@", &again(rights))
         .replace("@MEMBERS@", read(&folder.join("members.sql"))?.trim_end()))
