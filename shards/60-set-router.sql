@@ -345,7 +345,8 @@ BEGIN
         source := '(SELECT DISTINCT ON (w.name, w.consumer_group) * FROM queen_shards.workers() w ORDER BY w.name, w.consumer_group, w.last_seen_at DESC) f';
     ELSIF name = 'maintenance' THEN
         source := '(SELECT min(m.ended_at) AS ended_at, max(m.took) AS took, min(m.next_at) AS next_at, sum(m.lost_hints)::bigint AS lost_hints, '
-                  'max(m.behind) AS behind, jsonb_path_query_array(jsonb_agg(m.held), ''$[*][*]'') AS held FROM queen_shards.maintenance() m) f';
+                  'max(m.behind) AS behind, jsonb_path_query_array(jsonb_agg(m.held), ''$[*][*]'') AS held, '
+                  'jsonb_path_query_array(jsonb_agg(m.held_partitions), ''$[*][*]'') AS held_partitions FROM queen_shards.maintenance() m) f';
     END IF;
     EXECUTE (SELECT format('CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s', view, string_agg(
                                format('%s.%I%s AS %2$I', CASE WHEN name = 'queues' AND attname = ANY (options) THEN 'o' ELSE 'f' END, attname,

@@ -648,7 +648,14 @@ SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at A
           JOIN queen.subscription s ON s.gid = h.gid
           JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
           JOIN queen.partition p ON p.pid = h.pid
-         WHERE current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held
+         WHERE h.messages > 0) AS held,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partitions', h.empty_partitions)
+                                  ORDER BY h.empty_partitions DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(gid bigint, empty_partitions bigint)
+          JOIN queen.subscription s ON s.gid = h.gid
+          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
+         WHERE h.empty_partitions > 0
+           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held_partitions
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -658,5 +665,6 @@ COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, wit
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
 COMMENT ON COLUMN queen.maintenance.behind IS 'For how long the current round has been due. 0 between rounds.';
-COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
+COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round or call of maintain, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
+COMMENT ON COLUMN queen.maintenance.held_partitions IS 'The groups that kept the most empty partitions in the last round, as [{"queue", "group", "partitions"}]. Each pops only by partition name, beside another reader.';
 GRANT SELECT ON queen.maintenance TO queen_viewer, queen_sidecar;

@@ -27,6 +27,7 @@ static AUDIT_LOG_DAYS: Number = Number::new(0);
 static BACKGROUND_WORKER: Switch = Switch::new(true);
 static AUTOMATIC_MAINTENANCE: Switch = Switch::new(true);
 static FIRE_TIMERS: Switch = Switch::new(true);
+static LOCK_EACH_SCHEDULE: Switch = Switch::new(false);
 const DEFAULT_HORIZON_DAYS: i32 = 90;
 static TIMER_HORIZON_DAYS: Number = Number::new(DEFAULT_HORIZON_DAYS);
 static EARLY_LOCK_RELEASE: Switch = Switch::new(true);
@@ -88,6 +89,13 @@ pub fn declare() {
         c"Stores scheduled messages in their queues when they are due.",
         c"If off, scheduled messages are not delivered, for example in a test copy of a production database.",
         ChangeableBy::Superuser,
+    );
+    switch(
+        &LOCK_EACH_SCHEDULE,
+        c"queen.lock_each_schedule",
+        c"Lets transactions change different schedules at the same time.",
+        c"Those that change several schedules must then do so in the same order, like rows.",
+        ChangeableBy::AnyUser,
     );
     number(
         &TIMER_HORIZON_DAYS,
@@ -251,6 +259,10 @@ pub fn automatic_maintenance() -> bool {
 /// Returns whether queen adds scheduled messages to their queues when they become due.
 pub fn fire_timers() -> bool {
     FIRE_TIMERS.get()
+}
+
+pub fn lock_each_schedule() -> bool {
+    LOCK_EACH_SCHEDULE.get()
 }
 
 /// Returns how far ahead messages can be scheduled, in days.

@@ -1881,8 +1881,8 @@ REVOKE ALL ON PROCEDURE queen.run_timers(int, boolean, jsonb) FROM PUBLIC;
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
---        and other changes of it wait. Changes of other schedules wait for 0.1 s at most. So transactions that take
---        longer must change several schedules in the same order, like rows.
+--        and other changes of the tenant's schedules wait. So transactions can declare several in any order. Sessions
+--        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,
@@ -1974,7 +1974,7 @@ REVOKE ALL ON FUNCTION queen.transaction(json) FROM PUBLIC;
 -- Errors: QN001 (invalid name).
 -- Example: SELECT queen.unschedule('reports', 'nightly');
 -- Tables: queen.timer (updated); queen.dlq_event (written).
--- Locks: Until the transaction ends, the schedule does not run, and other changes of it wait.
+-- Locks: Until the transaction ends, the schedule does not run, and other changes wait as for schedule.
 CREATE FUNCTION queen.unschedule(queue text, name text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000
@@ -3586,6 +3586,7 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message.
+-- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -3740,6 +3741,14 @@ BEGIN
                                    h.messages, h.queue, h."group", h."offset", h.partition))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
+                    'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,
+                    'text', format('Retention keeps %s empty partitions of queue %s, because group %s pops them by name, and could '
+                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop one of the groups.',
+                                   h.partitions, h.queue, h."group"))
+           FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
+          WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
          UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
@@ -9997,7 +10006,14 @@ SELECT m.ended_at, make_interval(secs => m.last_spent / 1e6) AS took, m.due_at A
           JOIN queen.subscription s ON s.gid = h.gid
           JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
           JOIN queen.partition p ON p.pid = h.pid
-         WHERE current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held
+         WHERE h.messages > 0) AS held,
+       (SELECT coalesce(jsonb_agg(jsonb_build_object('queue', q.name, 'group', s.name, 'partitions', h.empty_partitions)
+                                  ORDER BY h.empty_partitions DESC), '[]')
+          FROM json_to_recordset(m.held::json) h(gid bigint, empty_partitions bigint)
+          JOIN queen.subscription s ON s.gid = h.gid
+          JOIN queen.queue q ON q.qid = s.qid AND q.tenant = queen.current_tenant()
+         WHERE h.empty_partitions > 0
+           AND current_setting('queen.automatic_maintenance', true) IS DISTINCT FROM 'off') AS held_partitions
   FROM queen.maintenance_progress m
  -- A logical subscriber has its own row and that of the publisher.
  ORDER BY m.ended_at DESC NULLS LAST LIMIT 1;
@@ -10007,7 +10023,8 @@ COMMENT ON COLUMN queen.maintenance.took IS 'How long the last round worked, wit
 COMMENT ON COLUMN queen.maintenance.next_at IS 'When the next step is due.';
 COMMENT ON COLUMN queen.maintenance.lost_hints IS 'How often due messages were hidden from pops until maintenance found them. Should be 0.';
 COMMENT ON COLUMN queen.maintenance.behind IS 'For how long the current round has been due. 0 between rounds.';
-COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
+COMMENT ON COLUMN queen.maintenance.held IS 'The groups that kept the most messages beyond completedRetentionSeconds in the last round or call of maintain, as [{"queue", "group", "messages", "partition", "offset"}]. The last two name a message that the group has not settled.';
+COMMENT ON COLUMN queen.maintenance.held_partitions IS 'The groups that kept the most empty partitions in the last round, as [{"queue", "group", "partitions"}]. Each pops only by partition name, beside another reader.';
 
 -- 90-revoke-default-rights.sql
 

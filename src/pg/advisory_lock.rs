@@ -51,7 +51,7 @@ pub enum Resource {
     Housekeeping,
     /// The exclusive right to add scheduled messages to their queues when their time has come.
     Timers,
-    /// The turn to change the schedules of a tenant, for which nobody waits long.
+    /// The turn to change the schedules of a tenant.
     Schedules(u128),
     /// The exclusive right to compact the dead letter statistics, by summing up many rows of counts into one.
     Tally,

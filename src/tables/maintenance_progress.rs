@@ -3,8 +3,8 @@
 use crate::pg::spi::{self, read_time};
 use serde::{Deserialize, Serialize};
 
-/// Messages that are older than `completedRetentionSeconds`, but stay because of one group.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+/// What stays because of one group: messages that are older than `completedRetentionSeconds`, and empty partitions.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     pub qid: i64,
     pub gid: i64,
@@ -12,6 +12,8 @@ pub struct Held {
     pub pid: i64,
     pub offset: i64,
     pub messages: i64,
+    #[serde(default)]
+    pub empty_partitions: i64,
 }
 
 impl Held {
@@ -21,10 +23,11 @@ impl Held {
         match list.iter_mut().find(|known| known.gid == self.gid) {
             Some(known) => {
                 let larger = if self.messages > known.messages { self } else { *known };
-                *known = Held { messages: known.messages + self.messages, ..larger };
+                let empty_partitions = known.empty_partitions + self.empty_partitions;
+                *known = Held { messages: known.messages + self.messages, empty_partitions, ..larger };
             }
             None => {
-                list.sort_by_key(|held| -held.messages);
+                list.sort_by_key(|held| -held.messages - held.empty_partitions);
                 list.truncate(MAX_GROUPS - 1);
                 list.push(self);
             }
@@ -103,6 +106,12 @@ impl Progress {
         ];
         spi::execute("writing the progress of maintenance", statement, &args);
     }
+}
+
+/// Stores what groups hold, and leaves the state of the round.
+pub fn write_held(held: &[Held]) {
+    let args = [serde_json::json!(held).to_string().into()];
+    spi::execute("writing the progress of maintenance", "UPDATE queen.maintenance_progress SET held = $1", &args);
 }
 
 /// Where the search for lost delivery hints continues: in this queue and group, after this partition.

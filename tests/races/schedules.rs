@@ -16,8 +16,11 @@ fn declare(name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_change_of_a_schedule_blocks_only_that_schedule() {
+async fn with_a_lock_for_each_schedule_an_open_change_blocks_only_that_schedule() {
     let [a, b, observer] = sessions().await;
+    for session in [&a, &b] {
+        session.run("SET queen.lock_each_schedule = on").await;
+    }
     assert_eq!(a.one(&format!("BEGIN; {}", declare("one"))).await, "created");
     assert_eq!(b.one(&declare("two")).await, "created");
     assert_eq!(b.one("SELECT queen.unschedule('q', 'two')").await, "t");
@@ -28,16 +31,20 @@ async fn an_open_change_of_a_schedule_blocks_only_that_schedule() {
     assert_eq!(a.number("SELECT count(*) FROM queen.schedules").await, 1);
 }
 
-/// That is why short transactions can declare the same schedules in any order.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_lets_an_earlier_one_finish_its_schedules_but_waits_only_once() {
-    let [a, b, _] = sessions().await;
-    a.run(&format!("BEGIN; {}", declare("one"))).await;
-    b.run(&format!("BEGIN; {}", declare("two"))).await;
-    assert_eq!(b.one("SELECT clock_timestamp() - now() >= '0.1 s'").await, "t");
-    let before = crate::wait::count_sleeps(b.pid);
-    b.run("SELECT queen.schedule('q', n::text, '0 0 29 2 *', '1') FROM generate_series(1, 100) n").await;
-    assert!(crate::wait::count_sleeps(b.pid) - before < 100);
+async fn transactions_declare_the_same_schedules_in_any_order() {
+    for (first, second) in [("off", "off"), ("on", "off"), ("off", "on")] {
+        let [a, b, observer] = sessions().await;
+        a.run(&format!("SET queen.lock_each_schedule = {first}")).await;
+        b.run(&format!("SET queen.lock_each_schedule = {second}")).await;
+        assert_eq!(a.one(&format!("BEGIN; {}", declare("one"))).await, "created");
+        let (second, waits) = b.start_and_watch(&observer, &format!("{}; {}", declare("two"), declare("one"))).await;
+        assert!(waits);
+        assert_eq!(a.one(&declare("two")).await, "created");
+        a.run("COMMIT").await;
+        assert!(second.result().await.iter().all(|row| row[0].as_deref() == Some("unchanged")));
+        assert_eq!(a.number("SELECT count(*) FROM queen.schedules").await, 2);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

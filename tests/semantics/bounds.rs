@@ -129,6 +129,16 @@ async fn a_wait_with_a_misspelt_group_is_reported_and_ends_its_effect() {
 
 #[tokio::test]
 async fn status_names_the_resting_job_that_holds_retention_back() {
+    check_held_retention(run_round).await;
+}
+
+#[tokio::test]
+async fn status_names_held_retention_without_automatic_maintenance() {
+    check_held_retention(async |db| db.run("SET queen.automatic_maintenance = off; SELECT queen.maintain()").await)
+        .await;
+}
+
+async fn check_held_retention(run_round: impl AsyncFn(&Db)) {
     let db = Db::new().await;
     db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
     db.run("SELECT count(*) FROM queen.push_many('q', array_fill('1'::jsonb, '{12000}'))").await;
@@ -148,6 +158,8 @@ async fn status_names_the_resting_job_that_holds_retention_back() {
     let other = db.session().await;
     other.run("SET queen.tenant = '00000000-0000-0000-0000-000000000002'").await;
     assert_eq!(other.rows("SELECT held FROM queen.maintenance").await, "[]");
+    run_round(&other).await;
+    assert_eq!(db.rows(held).await, "q|12000|Default|0");
 
     db.run(&format!("SELECT queen.run_now('q', '{resting}'); {consume}")).await;
     run_round(&db).await;

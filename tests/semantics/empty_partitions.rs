@@ -180,3 +180,43 @@ async fn a_dead_job_stays_dead_when_its_partition_is_empty() {
     empty_queue(&db, "q").await;
     assert_eq!(db.rows(&format!("SELECT queen.job_state('q', '{id}')")).await, "dead");
 }
+
+#[queen_tests::on_both_engines]
+async fn a_partition_for_each_request_goes_and_its_only_reader_misses_nothing() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"completedRetentionSeconds": 500}"#).await;
+    let pop = |n| {
+        format!("'q', 'service-{}', partition => 'request-{n}', subscription_mode => 'all', auto_ack => true", n % 2)
+    };
+    for n in 0..6 {
+        db.push_to("q", &format!("request-{n}"), "reply").await;
+        assert_eq!(db.pop(&pop(n)).await.ids, "reply");
+    }
+    empty_queue(&db, "q").await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.partitions").await, "0");
+
+    db.push_to("q", "request-0", "late").await;
+    empty_queue(&db, "q").await;
+    assert_eq!(db.pop(&pop(0)).await.ids, "late");
+    db.verify().await;
+}
+
+#[tokio::test]
+async fn status_names_the_group_that_keeps_empty_partitions() {
+    let db = Db::new().await;
+    db.configure("q", RETENTION).await;
+    db.pop("'q', 'audit'").await;
+    db.run("SELECT queen.push('q', '1', n::text) FROM generate_series(1, 1000) n").await;
+    let pop = "queen.pop('q', 'named', partition => n::text, subscription_mode => 'all', auto_ack => true)";
+    db.run(&format!("SELECT count(*) FROM generate_series(1, 1000) n, {pop}")).await;
+    empty_queue(&db, "q").await;
+    db.run("SELECT queen.maintain()").await;
+    let held = "SELECT a ->> 'queue', a ->> 'group', a ->> 'count'
+                  FROM json_array_elements(queen.status() -> 'attention') a WHERE a ->> 'kind' = 'partitions_held'";
+    assert_eq!(db.rows(held).await, "q|named|1000");
+    assert_eq!(db.rows("SELECT held FROM queen.maintenance").await, "[]");
+
+    db.run("SELECT queen.drop_consumer_group('audit', 'q')").await;
+    run_maintenance(&db).await;
+    assert_eq!([db.rows(held).await, db.rows("SELECT count(*) FROM queen.partitions").await], ["", "0"]);
+}

@@ -2640,6 +2640,7 @@ export interface LiveStatus {
             | "no_retention"
             | "retention_behind"
             | "retention_held"
+            | "partitions_held"
             | "abandoned_wait"
             | "failing"
             | "schedule_failed"

@@ -15,6 +15,7 @@
 --   when it was due.
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message.
+-- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -169,6 +170,14 @@ BEGIN
                                    h.messages, h.queue, h."group", h."offset", h.partition))
            FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, partition text, "offset" bigint, messages bigint)
           WHERE h.messages >= 10000 ORDER BY h.messages DESC LIMIT 10)
+         UNION ALL
+        (SELECT warning, 0, 6, NULL::timestamptz, json_build_object(
+                    'kind', 'partitions_held', 'queue', h.queue, 'group', h."group", 'count', h.partitions,
+                    'text', format('Retention keeps %s empty partitions of queue %s, because group %s pops them by name, and could '
+                                   'otherwise miss messages that another group has settled. Give it a queue of its own, or drop one of the groups.',
+                                   h.partitions, h.queue, h."group"))
+           FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
+          WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
          UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),

@@ -27,8 +27,8 @@
 -- Example: SELECT * FROM queen.schedule('reports', 'nightly', '30 2 * * * Europe/Berlin', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.dlq_event (written); queen.queue (read).
 -- Locks: None if nothing must be written, in READ COMMITTED. Otherwise, until the transaction ends, the schedule does not run,
---        and other changes of it wait. Changes of other schedules wait for 0.1 s at most. So transactions that take
---        longer must change several schedules in the same order, like rows.
+--        and other changes of the tenant's schedules wait. So transactions can declare several in any order. Sessions
+--        with queen.lock_each_schedule wait for each other only at the same schedule, and must keep one order, as for rows.
 CREATE FUNCTION queen.schedule(
     queue text,
     name text,

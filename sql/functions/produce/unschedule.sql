@@ -9,7 +9,7 @@
 -- Errors: QN001 (invalid name).
 -- Example: SELECT queen.unschedule('reports', 'nightly');
 -- Tables: queen.timer (updated); queen.dlq_event (written).
--- Locks: Until the transaction ends, the schedule does not run, and other changes of it wait.
+-- Locks: Until the transaction ends, the schedule does not run, and other changes wait as for schedule.
 CREATE FUNCTION queen.unschedule(queue text, name text)
     RETURNS boolean
     LANGUAGE c VOLATILE PARALLEL UNSAFE COST 1000

@@ -14,6 +14,14 @@ use crate::tables::{dead_letter, removed_messages, replay_item, segment};
 use std::cell::OnceCell;
 use std::collections::HashSet;
 
+/// Returns the id of a group for whose sake the partition must stay. Only its cursor says that a group which pops by name
+/// reads the partition. Without that, a new message would count as settled by all once another reader has settled it.
+/// A sole reader can be forgotten, because a message without readers is never settled by all.
+pub fn reader_to_remember(readers: &Readers<'_>) -> Option<i64> {
+    let by_name = readers.all.iter().find(|reader| !reader.group.registered)?;
+    (readers.all.len() > 1).then_some(by_name.group.gid)
+}
+
 /// The removals of one queue in one transaction. That must be short, because pushes to a removed partition wait for it.
 #[derive(Default)]
 pub struct Removals {
@@ -39,8 +47,7 @@ impl Removals {
 
     fn is_needed(&self, tables: &Tables, readers: &Readers<'_>, partition: &Partition) -> bool {
         let now = clock::now();
-        // Only its cursor says that a group which pops by name reads this partition.
-        readers.all.iter().any(|reader| !reader.group.registered)
+        reader_to_remember(readers).is_some()
             || dead_letter::any_of_partition(tables, partition.id)
             || readers.all.iter().flat_map(|reader| reader.progress(now).unsettled).any(|one| one.is_leased(now))
             || self.canary_partitions.get_or_init(replay_item::partitions_of_open_canaries).contains(&partition.id)

@@ -1,7 +1,7 @@
 //! Retention: deletes the oldest messages of partitions according to the options of their queue. Messages that share a
 //! table row (a segment) are only deleted together.
 
-use super::empty_partitions::Removals;
+use super::empty_partitions::{Removals, reader_to_remember};
 use crate::broker::outcomes::watch::Lookout;
 use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
@@ -30,7 +30,7 @@ pub struct Removed {
     pub took: i64,
     /// Whether a partition's turn has ended before all its expired messages were deleted.
     pub has_left_some: bool,
-    /// What groups have kept `completedRetentionSeconds` from deleting.
+    /// What groups have kept retention from deleting.
     pub held: Vec<Held>,
 }
 
@@ -80,9 +80,13 @@ pub fn apply(
         if age.or(evict).is_some() {
             end_pauses_of_deleted(tables, &partition, &readers);
         }
+        let held_by = |gid| Held { qid: queue.qid, gid, pid: partition.pid, ..Held::default() };
         match trimmed {
             Trimmed::OutOfTime => removed.has_left_some = true,
             Trimmed::WasEmpty if empty_partition == EmptyPartition::Drop => {
+                if let Some(gid) = reader_to_remember(&readers) {
+                    Held { empty_partitions: 1, ..held_by(gid) }.add_to(&mut removed.held);
+                }
                 removals.try_remove(tables, &readers, &partition);
             }
             Trimmed::UpTo(kept) => {
@@ -91,7 +95,7 @@ pub fn apply(
                 {
                     let messages = overlap::offset_before(tables, partition.pid, limit) + 1 - kept.base;
                     let offset = kept.base.max(settled + 1);
-                    Held { qid: queue.qid, gid, pid: partition.pid, offset, messages }.add_to(&mut removed.held);
+                    Held { offset, messages, ..held_by(gid) }.add_to(&mut removed.held);
                 }
             }
             Trimmed::WasEmpty | Trimmed::Done => {}

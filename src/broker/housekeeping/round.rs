@@ -19,11 +19,12 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, reserve, spi};
 use crate::settings;
 use crate::tables::hold;
-use crate::tables::maintenance_progress::Progress;
+use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, failed_attempt, group_activity, group_offsets, queue, rate_window, worker_claim,
     worker_report,
 };
+use std::collections::HashSet;
 use std::time::Duration;
 
 /// Minimum time between two maintenance rounds, each of which goes through all queues.
@@ -107,13 +108,35 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
     }
     reserve::release_if_full();
     let mut removed = Removed::default();
+    let mut visited = HashSet::new();
     for queue in queue::of_tenant(tables, tenant)? {
+        visited.insert(queue.qid);
         idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
+    record_held(tables, &visited, &removed.held);
     lost_hints::heal(tables, Some(tenant));
     let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
     Ok(Some((removed, Tidied { orphans: TIDY.iter().map(|part| part()).sum(), processed })))
+}
+
+/// Replaces the stored counts of held messages for the visited queues. Only a round counts empty partitions.
+fn record_held(tables: &Tables, visited: &HashSet<i64>, found: &[Held]) {
+    let before = Progress::read().held;
+    let mut held = before.clone();
+    held.iter_mut().filter(|one| visited.contains(&one.qid)).for_each(|one| one.messages = 0);
+    held.retain(|one| one.messages + one.empty_partitions > 0 && queue::name_of(tables, one.qid).is_some());
+    found.iter().for_each(|one| one.add_to(&mut held));
+    // This fails on a full disk, or with a snapshot from before the last round. The deletions must hold all the same.
+    let write = || -> Result<()> {
+        maintenance_progress::write_held(&held);
+        Ok(())
+    };
+    if held != before
+        && let Err(failure) = attempt(write)
+    {
+        pgrx::warning!("maintenance has not recorded which groups hold retention back: {}", failure.into_message());
+    }
 }
 
 /// Applies retention to each queue, continuing where the last maintenance step stopped. Returns `true` after the last

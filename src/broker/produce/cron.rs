@@ -12,10 +12,10 @@ use crate::broker::produce::message::Push;
 use crate::broker::produce::push::push_at_commit;
 use crate::broker::storage::encryption::{self, Opener};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::advisory_lock::{Guard, Resource, lock};
+use crate::pg::advisory_lock::{Guard, Resource, exclude_sharers, lock};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction, worker};
+use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::cron::{self as table, IfExists, Key, NextRun, Schedule};
 use crate::tables::timer::Timer;
@@ -23,8 +23,6 @@ use crate::tables::{dlq_event, partition, queue};
 use queen_core::jobs::cron::{self, Cron};
 use queen_core::{headers, id, names};
 use serde_json::json;
-use std::cell::Cell;
-use std::time::Duration;
 
 const SECOND: i64 = 1_000_000;
 /// How long an ended schedule remembers its last run. A last run that is further ahead than this was made by a wrong
@@ -32,8 +30,6 @@ const SECOND: i64 = 1_000_000;
 const MEMORY: i64 = 86_400 * SECOND;
 /// Pause before the next attempt of a schedule that cannot compute its next time.
 const BROKEN_PAUSE: i64 = 10 * SECOND;
-/// How long a transaction waits for one that has changed other schedules.
-const PATIENCE: i64 = SECOND / 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Status {
@@ -100,17 +96,13 @@ pub fn declare_if(
     }
 }
 
-/// Locks the row of a schedule. Short transactions take turns for all schedules of the tenant, so that processes which
-/// start together can declare them in any order. A long one only delays the others by [`PATIENCE`].
+/// Locks the row of a schedule. Transactions take turns for all schedules of the tenant, so that they can declare them in
+/// any order. Those with `queen.lock_each_schedule` share a turn.
 fn lock_for_change(key: Key<'_>) -> Option<Schedule> {
-    thread_local! {
-        /// The start of the last transaction that has asked for its turn.
-        static ASKED_IN: Cell<i64> = const { Cell::new(0) };
-    }
-    let began = clock::transaction_start();
-    let end = clock::now() + if ASKED_IN.replace(began) == began { 0 } else { PATIENCE };
-    while !lock(Resource::Schedules(key.tenant), IfLocked::Skip) && clock::now() < end {
-        worker::sleep(Duration::from_millis(1));
+    if settings::lock_each_schedule() {
+        exclude_sharers(Resource::Schedules(key.tenant));
+    } else {
+        lock(Resource::Schedules(key.tenant), IfLocked::Wait);
     }
     table::lock(key)
 }

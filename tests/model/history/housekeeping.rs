@@ -164,9 +164,11 @@ impl History {
 
 /// Checks that nothing knows a removed partition by its id.
 fn check_is_needless(state: &State, queue: Name, partition: Name, id: &str) {
-    for place in state.places_of_partition(queue, partition) {
-        let reads_by_name = !state.group_at(&place).reads_all && state.is_reader(&place);
-        ensure!(!reads_by_name, "lost: retention has forgotten the reader of {place} with the empty partition");
+    let mut readers = state.places_of_partition(queue, partition);
+    readers.retain(|place| state.is_reader(place));
+    for place in &readers {
+        let can_be_overtaken = !state.group_at(place).reads_all && readers.len() > 1;
+        ensure!(!can_be_overtaken, "lost: retention has forgotten the reader of {place} with the empty partition");
     }
     let is_referred_to = state.dead_letters.keys().any(|key| *key.0 == *id);
     ensure!(!is_referred_to, "lost: the partition {queue}/{partition} is removed, although it has dead letters");
