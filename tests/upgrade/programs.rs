@@ -41,6 +41,24 @@ fn nothing_of_a_recorded_surface_is_gone() {
     }
 }
 
+/// No list of differences can excuse this.
+#[test]
+fn public_types_and_result_columns_are_frozen() {
+    let surface = frozen(releases().pop().expect("a release"), "surface.json");
+    let (database, arguments) =
+        (shared_cluster().fresh_database_blocking(), ["--surface", surface.to_str().expect("a path")]);
+    crate::check("frozen", &database, &arguments);
+
+    shared_cluster().psql(
+        &database,
+        "ALTER TYPE queen.dead_letter ADD ATTRIBUTE more text;
+         UPDATE pg_proc SET proargnames = proargnames || '{more}', proargmodes = proargmodes || '{o}',
+                            proallargtypes = proallargtypes || 'text'::regtype::oid WHERE oid = 'queen.keep_rate'::regproc",
+    );
+    let (passed, output) = try_check("frozen", &database, &arguments);
+    assert!(!passed && output.contains("types: dead_letter ") && output.contains("functions: keep_rate "), "{output}");
+}
+
 #[test]
 fn the_examples_of_the_documents_print_the_same() {
     for release in releases() {

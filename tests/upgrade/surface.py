@@ -116,3 +116,21 @@ def compat(options):
                 print(f"{'BREAK' if is_break else 'note '} {kind}: {name}: {text}")
     print(f"{breaks} breaks in {sum(map(len, recorded.values()))} recorded objects")
     return int(breaks > 0)
+
+
+def frozen(options):
+    """A new column breaks `INSERT … SELECT *`, users' functions that return the type, and dumps of their tables."""
+    with open(options.surface) as file:
+        recorded = json.load(file)
+    found = read_surface(Database(options.dsn))
+    returned = {function["returns"].rpartition("queen.")[2] for function in recorded["functions"].values()}
+    objects = [(kind, name) for kind in ("types", "functions") for name in recorded[kind]]
+    objects += [("views", name) for name in recorded["views"] if name in returned]
+    changed = 0
+    for kind, name in objects:
+        old, new = recorded[kind][name], found[kind].get(name, {})
+        if any(old.get(key) != new.get(key) for key in ("columns", "returns")):
+            changed += 1
+            print(f"BREAK {kind}: {name} has other columns; put new facts into JSON, a view or a new function")
+    print(f"{changed} of {len(objects)} types and results have changed")
+    return int(changed > 0)

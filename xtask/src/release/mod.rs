@@ -1,6 +1,7 @@
 //! Releases the workspace's version, and begins the next one. `docs/internals/updates.md` lists what a release freezes.
 
 mod examples;
+pub mod test_names;
 mod version;
 
 use crate::postgres::Postgres;
@@ -38,7 +39,7 @@ pub fn run(root: &Path, postgres: &Postgres, next: &str, tests: Tests) -> Result
     steps.commit(&format!("Begin {next}")).wrap_err_with(undo)?;
     steps.git(&["tag", &format!("v{VERSION}"), &release])?;
     println!(
-        "{VERSION} is frozen and tagged, and {next} has begun. Run `make test`, then `git push --tags origin HEAD`."
+        "{VERSION} is frozen and tagged, and {next} has begun. Run `make test-all`, then `git push --tags origin HEAD`."
     );
     Ok(())
 }
@@ -58,6 +59,7 @@ impl Steps<'_> {
         let heading = format!("## {VERSION}{UNRELEASED}");
         ensure!(self.changelog()?.contains(&heading), "CHANGELOG.md has no section \"{heading}\"");
         version::check(self.root)?;
+        test_names::check(self.root)?;
         released::check(self.root)?;
         schema::check(self.root)
     }
@@ -72,6 +74,7 @@ impl Steps<'_> {
         let folder = format!("tests/releases/{VERSION}");
         let frozen = root.join(&folder);
         examples::freeze(root, &frozen.join("examples"))?;
+        fs::write(frozen.join(test_names::FILE), test_names::list(root)?)?;
         for file in GOLDEN_FILES {
             fs::copy(root.join("tests/sql").join(file), frozen.join(file))?;
         }
