@@ -34,7 +34,8 @@ impl Frozen {
         }
     }
 
-    async fn when(observer: &Session, condition: &str) -> Self {
+    /// Waits until the row of a process in `pg_stat_activity` meets a condition, and stops it there.
+    pub async fn when(observer: &Session, condition: &str) -> Self {
         let begun = Instant::now();
         let pause = async || {
             assert!(begun.elapsed() < WAIT_TIMEOUT, "no process could be stopped with {condition}");

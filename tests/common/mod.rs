@@ -14,7 +14,7 @@
 //! A database has queen's shipped defaults, unless its test chooses an engine: see [`on_both_engines`].
 //!
 //! Tests that need other settings or crash PostgreSQL start their own cluster: [`Cluster::start_with`] for settings,
-//! [`Cluster::durable`] for crashes. A cluster listens only on a unix socket, in its own folder below `/tmp`. As root,
+//! [`Cluster::durable`] for crashes. A cluster listens only on a unix socket, in a folder of its own. As root,
 //! PostgreSQL's programs run as user `postgres`, because PostgreSQL refuses to run as root.
 //!
 //! Each cluster has a guard process, which cleans up even if the test process is killed: when the pipe from the test
@@ -25,9 +25,12 @@
 //! [`defects`]. The log of the shared cluster is checked when the test process exits.
 
 pub mod browser;
+pub mod clock;
 pub mod compare;
 pub mod contract;
+pub mod databases;
 mod engine;
+mod folders;
 pub mod frozen;
 pub mod libraries;
 pub mod pgbouncer;
@@ -37,17 +40,18 @@ pub mod session;
 pub mod sidecar;
 pub mod sidecar_sql;
 pub mod stopped_commit;
+pub mod tokens;
 
+use folders::Folder;
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, Once, OnceLock};
+use std::sync::{LazyLock, Mutex, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 pub use engine::{Engine, by_engine};
@@ -59,9 +63,6 @@ pub const SUPERUSER: &str = "postgres";
 
 /// Part of the name of the socket file. PostgreSQL listens on no TCP port.
 const PORT: &str = "6432";
-
-/// The folder in which clusters are created. The path is short, because a socket's path has at most 107 bytes.
-const PARENT_FOLDER: &str = "/tmp";
 
 /// The database that [`Cluster::fresh_database`] copies, because copying is faster than `CREATE EXTENSION`.
 const TEMPLATE: &str = "queen_template";
@@ -117,27 +118,31 @@ const LOST_HINT: &str = "lost delivery hint";
 pub struct Cluster {
     bin: PathBuf,
     dir: PathBuf,
-    template_exists: Mutex<bool>,
+    template: Once,
     next_number: AtomicU32,
     logins: Mutex<HashSet<String>>,
     is_shared: bool,
     expects_lost_hints: bool,
-    guard: Guard,
+    guard: Folder,
 }
 
 static SHARED: OnceLock<Cluster> = OnceLock::new();
 
-/// The data folder that initdb creates once per process. New clusters copy it, because that is faster.
-static INITIAL: OnceLock<InitialData> = OnceLock::new();
+static PLAIN: OnceLock<Folder> = OnceLock::new();
+static WITH_TEMPLATE: OnceLock<Cluster> = OnceLock::new();
 
 /// Returns the cluster that the tests of this process share. It starts at the first call and stops at exit.
 pub fn shared_cluster() -> &'static Cluster {
     SHARED.get_or_init(|| {
-        let parent = std::env::var("QUEEN_SHARED_CLUSTER_IN").unwrap_or(PARENT_FOLDER.to_owned());
-        let mut cluster = Cluster::start_below(&parent, &[NO_BACKGROUND_WORKER]);
+        let mut cluster = Cluster::start_from(&plain_data(), &[NO_BACKGROUND_WORKER]);
         cluster.is_shared = true;
         cluster
     })
+}
+
+/// Returns a folder from which PostgreSQL can load libraries. That of a cluster may forbid it.
+pub fn folder_for_libraries() -> PathBuf {
+    clock::library().with_file_name("")
 }
 
 /// Reports that a check is left out for lack of a program. Panics in CI, where nobody would read the report.
@@ -165,7 +170,14 @@ impl Cluster {
 
     /// Starts a cluster with these settings in addition to the usual ones.
     pub fn start_with(settings: &[(&str, &str)]) -> Self {
-        Self::start_below(PARENT_FOLDER, settings)
+        let cluster = Self::start_from(&data_with_template(), settings);
+        cluster.template.call_once(|| {});
+        cluster
+    }
+
+    /// Starts a cluster that has never had the extension, and so lacks its roles.
+    pub fn start_plain() -> Self {
+        Self::start_from(&plain_data(), &[])
     }
 
     /// Lets this cluster's log report lost delivery hints, for a test that deletes hints on purpose.
@@ -174,10 +186,9 @@ impl Cluster {
         self
     }
 
-    fn start_below(parent: &str, settings: &[(&str, &str)]) -> Self {
-        let cluster = Self::new_folder(parent);
-        let initial = INITIAL.get_or_init(|| InitialData::new(&cluster.bin));
-        run(server_program("cp").args(["-a", "--reflink=auto"]).arg(&initial.data).arg(cluster.data()));
+    fn start_from(data: &Path, settings: &[(&str, &str)]) -> Self {
+        let cluster = Self::new_folder();
+        run(server_program("cp").args(["-a", "--reflink=auto"]).arg(data).arg(cluster.data()));
         cluster.configure(SETTINGS);
         cluster.start_in_folder(settings);
         cluster
@@ -185,21 +196,21 @@ impl Cluster {
 
     /// Starts a standby of this cluster with these settings in addition to those of this cluster.
     pub fn start_standby(&self, settings: &[(&str, &str)]) -> Self {
-        let standby = Self::new_folder(PARENT_FOLDER);
+        let standby = Self::new_folder();
         let mut copy = self.client_program("pg_basebackup");
         run(copy.args(["--write-recovery-conf", "--checkpoint=fast", "--no-sync", "-D"]).arg(standby.data()));
         standby.start_in_folder(settings);
         standby
     }
 
-    fn new_folder(parent: &str) -> Self {
+    fn new_folder() -> Self {
         let bin = bindir();
-        let guard = Guard::new(&bin, parent);
+        let guard = Folder::for_cluster();
         Self {
-            dir: guard.folder.clone(),
+            dir: guard.path.clone(),
             guard,
             bin,
-            template_exists: Mutex::new(false),
+            template: Once::new(),
             next_number: AtomicU32::new(0),
             logins: Mutex::default(),
             is_shared: false,
@@ -232,20 +243,17 @@ impl Cluster {
     /// [`Self::fresh_database`] for tests that are not async.
     pub fn fresh_database_blocking(&self) -> String {
         let name = format!("t{}", self.next_number.fetch_add(1, Relaxed));
-        let mut template_exists = self.template_exists.lock().unwrap_or_else(|e| e.into_inner());
-        if !*template_exists {
-            self.psql(SUPERUSER, &format!("CREATE DATABASE {TEMPLATE}"));
-            // The reserve for a full disk would only make each copy larger.
-            self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
-            self.psql(TEMPLATE, "VACUUM FULL queen.reserve");
-            // PostgreSQL cannot copy a template while a background worker is connected to it.
-            self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
-            *template_exists = true;
-        }
-        drop(template_exists);
+        self.template.call_once(|| self.create_template());
         // Copying files is faster than writing their pages to the WAL, but its checkpoints would weaken crash tests.
         let strategy = if self.is_shared { "FILE_COPY" } else { "WAL_LOG" };
         self.create_database(&name, &format!("TEMPLATE {TEMPLATE} STRATEGY {strategy}"));
+        name
+    }
+
+    /// As [`Self::fresh_database`], with a [`clock::Clock`] that advances only while a session sleeps.
+    pub fn database_with_stopped_clock(&self) -> String {
+        let name = self.fresh_database_blocking();
+        clock::Clock::stop(self, &name);
         name
     }
 
@@ -258,22 +266,40 @@ impl Cluster {
 
     /// Creates a database with the engine of the running test.
     fn create_database(&self, name: &str, options: &str) {
-        let mut psql = self.psql_command(SUPERUSER);
-        psql.args(["-v", "ON_ERROR_STOP=1", "-c", &format!("CREATE DATABASE {name} {options}")]);
+        let mut statements = vec![format!("CREATE DATABASE {name} OID {} {options}", databases::oid_of(name))];
         if let Some(engine) = Engine::current() {
-            psql.args(["-c", &format!("ALTER DATABASE {name} SET queen.default_parallel = '{}'", engine.option())]);
+            statements.push(alter_database(name, &[("queen.default_parallel", engine.option())]));
         }
         if has_unusual_defaults() {
-            psql.args(["-c", &alter_database(name, UNUSUAL_DEFAULTS)]);
+            statements.push(alter_database(name, UNUSUAL_DEFAULTS));
         }
-        run(&mut psql);
+        let mut unused = Vec::new();
         if self.is_shared {
-            engine::drop_after_test(name);
-            // Each database takes 9 MB. One with a prepared transaction cannot be dropped, and stays.
-            if let Some(unused) = engine::take_unused_database() {
-                self.try_psql(SUPERUSER, &format!("DROP DATABASE {unused} WITH (FORCE)"));
-            }
+            databases::drop_after_test(name);
+            unused = databases::take_unused();
         }
+        let create = async || {
+            let client = self.client(SUPERUSER).await;
+            for database in &unused {
+                // One with a prepared transaction cannot be dropped, and stays.
+                _ = client.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await;
+            }
+            for sql in &statements {
+                client.batch_execute(sql).await.unwrap_or_else(|e| panic!("{sql}\n{}", session::describe(&e)));
+            }
+        };
+        // The caller's thread may be in a runtime already. Starting psql would take as long as the statements.
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        std::thread::scope(|scope| _ = scope.spawn(|| runtime().block_on(create())));
+    }
+
+    fn create_template(&self) {
+        self.psql(SUPERUSER, &format!("CREATE DATABASE {TEMPLATE} STRATEGY FILE_COPY"));
+        // The reserve for a full disk would only make each copy larger.
+        self.psql(TEMPLATE, "CREATE EXTENSION queen; DELETE FROM queen.reserve");
+        self.psql(TEMPLATE, "VACUUM FULL queen.reserve");
+        // PostgreSQL cannot copy a template while a background worker is connected to it.
+        self.psql(SUPERUSER, &format!("ALTER DATABASE {TEMPLATE} WITH ALLOW_CONNECTIONS false IS_TEMPLATE true"));
     }
 
     /// Connects as superuser.
@@ -439,6 +465,7 @@ impl Cluster {
             // The server's own connections to other databases, such as those of a router, lead to this cluster.
             .env("PGHOST", &self.dir)
             .env("PGPORT", PORT)
+            .env("LD_PRELOAD", clock::library())
             // PostgreSQL inherits stdout and stderr. If they were pipes, reading them would last until PostgreSQL
             // stops.
             .stdout(Stdio::null())
@@ -533,81 +560,29 @@ pub fn defects(log: &str) -> Vec<&str> {
     log.lines().filter(is_defect).collect()
 }
 
-struct InitialData {
-    data: PathBuf,
-    guard: Guard,
-}
-
-impl InitialData {
-    fn new(bin: &Path) -> Self {
-        let guard = Guard::new(bin, PARENT_FOLDER);
-        let initial = Self { data: guard.folder.join("data"), guard };
-        run(server_program(bin.join("initdb"))
+/// Returns the data folder that initdb creates once per process. New clusters copy it, because that is faster.
+fn plain_data() -> PathBuf {
+    let create = || {
+        let folder = Folder::for_cluster();
+        run(server_program(bindir().join("initdb"))
             .args(["-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C"])
             .args(["--no-sync", "--no-instructions", "-D"])
-            .arg(&initial.data));
-        initial
-    }
+            .arg(folder.path.join("data")));
+        folder
+    };
+    PLAIN.get_or_init(create).path.join("data")
 }
 
-/// A folder for a cluster, and a process that cleans up. When the pipe to that process closes, it stops PostgreSQL and
-/// removes the folder. [`Guard::release`] closes the pipe, and so does the end of the test process.
-struct Guard {
-    folder: PathBuf,
-    process: Mutex<Option<Child>>,
-}
-
-impl Guard {
-    fn new(bin: &Path, parent: &str) -> Self {
-        static ONCE: Once = Once::new();
-        // Statics are never dropped. Without this handler, their guards would clean up only after this process has
-        // exited.
-        ONCE.call_once(|| {
-            // SAFETY: `release_statics` touches nothing but statics.
-            let failed = unsafe { libc::atexit(release_statics) };
-            assert_eq!(failed, 0, "atexit");
-        });
-
-        // Only PostgreSQL's user may read the folder.
-        let mktemp = run(server_program("mktemp").args(["-d", &format!("{parent}/queen-it-XXXXXX")]));
-        let folder = PathBuf::from(String::from_utf8_lossy(&mktemp.stdout).trim());
-        let keep = std::env::var_os("QUEEN_KEEP").is_some_and(|v| v == "1");
-        if keep {
-            eprintln!("keeping {}", folder.display());
-        }
-        let script = r#"
-            while read -r _; do :; done
-            [ ! -e "$2/data/postmaster.pid" ] || "$1/pg_ctl" stop -w -m immediate -D "$2/data"
-            [ "$3" = keep ] || rm -rf "$2"
-        "#;
-        let process = server_program("sh")
-            .args(["-c", script, "guard"])
-            .args([bin, &folder])
-            .arg(if keep { "keep" } else { "remove" })
-            // The guard has its own process group, so that Ctrl-C in the terminal ends only the tests.
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("cannot start the cluster's guard");
-        Self { folder, process: Mutex::new(Some(process)) }
-    }
-
-    /// Closes the pipe, and waits until the guard has cleaned up.
-    fn release(&self) {
-        let process = self.process.lock().unwrap_or_else(|e| e.into_inner()).take();
-        if let Some(mut process) = process {
-            drop(process.stdin.take());
-            let _ = process.wait();
-        }
-    }
-}
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        self.release();
-    }
+/// As [`plain_data`], with [`TEMPLATE`] and queen's roles.
+fn data_with_template() -> PathBuf {
+    let create = || {
+        let cluster = Cluster::start_from(&plain_data(), &[NO_BACKGROUND_WORKER]);
+        cluster.create_template();
+        cluster.stop_fast();
+        run(server_program("cp").arg(plain_data().join("postgresql.conf")).arg(cluster.data()));
+        cluster
+    };
+    WITH_TEMPLATE.get_or_init(create).data()
 }
 
 extern "C" fn release_statics() {
@@ -616,9 +591,8 @@ extern "C" fn release_statics() {
         log = cluster.log();
         cluster.guard.release();
     }
-    if let Some(initial) = INITIAL.get() {
-        initial.guard.release();
-    }
+    let folders = [PLAIN.get(), WITH_TEMPLATE.get().map(|cluster| &cluster.guard), clock::LIBRARY_FOLDER.get()];
+    folders.into_iter().flatten().for_each(Folder::release);
     let defects = defects(&log);
     if !defects.is_empty() {
         eprintln!("FAILED: defects in the log of the shared cluster:\n{}", defects.join("\n"));
@@ -669,9 +643,12 @@ fn children_of(parent: i32) -> Vec<i32> {
 
 /// Returns the folder of PostgreSQL's programs. `PGRX_PG_CONFIG_PATH` names the `pg_config` to ask.
 fn bindir() -> PathBuf {
-    let config = std::env::var("PGRX_PG_CONFIG_PATH").unwrap_or("pg_config".to_owned());
-    let output = output(Command::new(config).arg("--bindir"));
-    PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
+    static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
+        let config = std::env::var("PGRX_PG_CONFIG_PATH").unwrap_or("pg_config".to_owned());
+        let output = output(Command::new(config).arg("--bindir"));
+        PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
+    });
+    FOLDER.clone()
 }
 
 /// Returns a command that runs as user `postgres` if this process runs as root, because PostgreSQL refuses root.

@@ -11,6 +11,27 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 /// How long a test waits for an expected event before it fails.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The pauses of a loop that polls. They double up to 25 ms, so that a long wait costs little CPU time.
+pub struct Pauses {
+    begun: Instant,
+    next: Duration,
+}
+
+impl Default for Pauses {
+    fn default() -> Self {
+        Self { begun: Instant::now(), next: Duration::from_millis(1) }
+    }
+}
+
+impl Pauses {
+    /// Returns `false` after [`WAIT_TIMEOUT`].
+    pub async fn sleep(&mut self) -> bool {
+        tokio::time::sleep(self.next).await;
+        self.next = (2 * self.next).min(Duration::from_millis(25));
+        self.begun.elapsed() < WAIT_TIMEOUT
+    }
+}
+
 /// The text of each column. NULL is `None`.
 pub type Row = Vec<Option<String>>;
 
@@ -191,10 +212,9 @@ impl Session {
 
     /// Repeats a query until it returns true. Panics after [`WAIT_TIMEOUT`].
     pub async fn wait_for(&self, condition: &str) {
-        let begun = Instant::now();
+        let mut pauses = Pauses::default();
         while self.one(condition).await != "t" {
-            assert!(begun.elapsed() < WAIT_TIMEOUT, "never true: {condition}");
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            assert!(pauses.sleep().await, "never true: {condition}");
         }
     }
 }

@@ -49,7 +49,8 @@ async fn the_depth_of_a_dead_letter_queue_is_its_number_of_unread_messages() {
 
 #[queen_tests::on_both_engines]
 async fn a_failed_message_is_not_retried_after_its_deadline() {
-    let session = new_database().await;
+    let cluster = queen_tests::shared_cluster();
+    let session = Session::open(cluster, &cluster.database_with_stopped_clock()).await;
     configure(&session, "q", r#"{"deadlines": true, "retryLimit": 9}"#).await;
     let deadline =
         "to_char((clock_timestamp() + interval '4 s') AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')";

@@ -74,7 +74,7 @@ fn build_library(folder: &Path) -> PathBuf {
 
 fn start_cluster() -> Cluster {
     let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
-    let library = build_library(cluster.socket_dir());
+    let library = build_library(&queen_tests::folder_for_libraries());
     // Neither a worker nor the WAL writer may flush commits that do not flush themselves.
     let libraries = format!("{}, queen", library.display());
     cluster.configure(&[("shared_preload_libraries", &libraries), ("wal_writer_delay", "10s")]);

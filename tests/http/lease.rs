@@ -20,9 +20,10 @@ async fn seconds_left(http: &Sidecar, lease: &str) -> f64 {
 
 #[tokio::test]
 async fn lease_is_extended_by_sixty_seconds_if_the_body_has_no_valid_seconds() {
+    // The sidecar's listener would let a stopped clock run, so the lease is as long as the test allows.
     let http = shared_sidecar();
     for body in ["", " ", "{}", "null", "{\"seconds\":null}", "{\"seconds\":\"x\"}", "not json", "[]"] {
-        let (_, message) = push_and_pop(http, "leaseSeconds=2").await;
+        let (_, message) = push_and_pop(http, "leaseSeconds=29").await;
         let lease = message["leaseId"].as_str().unwrap();
         let response = http.post_text(&format!("/api/v1/lease/{lease}/extend"), body).await.expect(200);
         assert_eq!((&response["success"], &response["renewed"]), (&json!(true), &json!(1)), "{body}");
@@ -30,7 +31,7 @@ async fn lease_is_extended_by_sixty_seconds_if_the_body_has_no_valid_seconds() {
         let left = seconds_left(http, lease).await;
         assert!((30.0..=60.0).contains(&left), "{body}: {left}");
     }
-    let (_, message) = push_and_pop(http, "leaseSeconds=2").await;
+    let (_, message) = push_and_pop(http, "leaseSeconds=29").await;
     let path = format!("/api/v1/lease/{}/extend", message["leaseId"].as_str().unwrap());
     assert_eq!(http.send(http.request(Method::POST, &path)).await.expect(200)["success"], true, "no body at all");
 }

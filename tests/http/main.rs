@@ -86,9 +86,13 @@ async fn sidecar_with(environment: &[(&str, &str)]) -> Sidecar {
 
 /// Returns the sidecar that tests share. Each test uses its own queues: see [`unique_queue`].
 fn shared_sidecar() -> &'static Sidecar {
-    static SHARED: LazyLock<Sidecar> =
-        LazyLock::new(|| Sidecar::start(shared_cluster(), &shared_cluster().fresh_database_blocking()));
+    static SHARED: LazyLock<Sidecar> = LazyLock::new(|| Sidecar::start(shared_cluster(), &database_for_many()));
     &SHARED
+}
+
+/// Creates a database that outlives the running test.
+fn database_for_many() -> String {
+    queen_tests::databases::keeping(|| shared_cluster().fresh_database_blocking())
 }
 
 /// Returns a queue name that no other test uses.

@@ -1,21 +1,31 @@
 //! Connections without `async`, because one thread drives all sessions of a history. Results are JSON.
 
 use queen_tests::Cluster;
+use queen_tests::clock::Clock;
 use queen_tests::session::{BackgroundCall, Row, Session, describe};
 use serde_json::Value;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
+/// What the connections of a history share.
+pub struct Driver {
+    pub runtime: Runtime,
+    pub clock: Clock,
+    /// How far each statement advances the clock before it begins.
+    pub statement_time: Duration,
+}
+
 #[derive(Clone)]
 pub struct Connection {
     session: Session,
-    runtime: Rc<Runtime>,
+    driver: Rc<Driver>,
 }
 
 impl Connection {
-    pub fn open(runtime: &Rc<Runtime>, cluster: &Cluster, database: &str) -> Self {
-        let connection = Self { session: runtime.block_on(Session::open(cluster, database)), runtime: runtime.clone() };
+    pub fn open(driver: &Rc<Driver>, cluster: &Cluster, database: &str) -> Self {
+        let connection =
+            Self { session: driver.runtime.block_on(Session::open(cluster, database)), driver: driver.clone() };
         // Timers fire only in the steps that expect them.
         connection.read("SET queen.fire_timers = off");
         connection
@@ -31,7 +41,13 @@ impl Connection {
 
     /// Runs SQL that must neither fail nor wait, and returns its first column.
     pub fn read(&self, sql: &str) -> Value {
-        match self.runtime.block_on(self.session.try_rows(sql)) {
+        self.driver.clock.advance(self.driver.statement_time);
+        self.peek(sql)
+    }
+
+    /// As [`Self::read`], but takes no time. For polling, whose rounds depend on the machine's speed.
+    pub fn peek(&self, sql: &str) -> Value {
+        match self.driver.runtime.block_on(self.session.try_rows(sql)) {
             Ok(rows) => first_row(&rows).into_iter().next().unwrap_or_default(),
             Err(error) => violation!("{sql} fails: {}", describe(&error)),
         }
@@ -42,26 +58,28 @@ impl Connection {
     }
 
     pub fn clock(&self) -> i64 {
-        self.read("SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint").number()
+        self.driver.clock.advance(self.driver.statement_time);
+        self.driver.clock.now()
     }
 
     pub fn wait_for(&self, condition: &str) {
-        self.runtime.block_on(self.session.wait_for(condition));
+        self.driver.runtime.block_on(self.session.wait_for(condition));
     }
 
     pub fn terminate(&self, other: &Self) {
-        self.runtime.block_on(self.session.terminate(other.pid()));
+        self.driver.runtime.block_on(self.session.terminate(other.pid()));
     }
 
     /// Begins SQL that goes on while other connections work.
     pub fn start(&self, sql: &str) -> BackgroundCall {
-        let _context = self.runtime.enter();
+        self.driver.clock.advance(self.driver.statement_time);
+        let _context = self.driver.runtime.enter();
         self.session.start(sql)
     }
 
     /// Returns the first column of SQL that [`Self::start`] has begun, and that must not fail.
     pub fn finish(&self, call: BackgroundCall) -> Value {
-        match self.runtime.block_on(call.try_result()) {
+        match self.driver.runtime.block_on(call.try_result()) {
             Ok(rows) => first_row(&rows).into_iter().next().unwrap_or_default(),
             Err(error) => violation!("a call in the background fails: {}", describe(&error)),
         }
@@ -71,7 +89,11 @@ impl Connection {
     pub fn call(&self, sql: &str, mut meanwhile: impl FnMut()) -> Result<Vec<Value>, tokio_postgres::Error> {
         let mut result = std::pin::pin!(self.start(sql).try_result());
         loop {
-            match self.runtime.block_on(async { tokio::time::timeout(Duration::from_millis(25), &mut result).await }) {
+            match self
+                .driver
+                .runtime
+                .block_on(async { tokio::time::timeout(Duration::from_millis(25), &mut result).await })
+            {
                 Ok(rows) => return rows.map(|rows| first_row(&rows)),
                 Err(_) => meanwhile(),
             }

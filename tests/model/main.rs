@@ -14,7 +14,8 @@ mod runner;
 mod themes;
 mod time;
 
-use runner::{Report, side_by_side, start_cluster};
+use history::History;
+use runner::{Report, Steps, side_by_side, start_cluster};
 use std::time::{Duration, Instant, SystemTime};
 
 /// The seeds below this number always run.
@@ -46,28 +47,41 @@ fn fresh_seeds() -> impl Iterator<Item = u64> + Send {
     (first..).take_while(move |_| Instant::now() < end)
 }
 
+/// Runs a history, and writes it into the folder `QUEEN_MODEL_TRACES`, if that is set.
+fn run(seed: u64, kind: &str, steps: Steps) -> Report {
+    let report = Report::of(seed, steps);
+    if let Some(folder) = variable("QUEEN_MODEL_TRACES") {
+        std::fs::create_dir_all(&folder).expect("a folder for the traces");
+        std::fs::write(format!("{folder}/{kind}-{seed}.txt"), &report.trace).expect("a file for the trace");
+    }
+    report
+}
+
 #[test]
 fn histories_keep_the_guarantees() {
-    let cluster = start_cluster();
-    let run = |seed| Report::of(&cluster, seed, |history| history.run(&cluster));
+    let run = |seed| run(seed, "plain", History::run);
     if let Some(seeds) = selected_seeds() {
         return side_by_side(seeds.into_iter(), run).assert_no_violation();
     }
     let report = side_by_side((0..FIXED_SEEDS).chain(REGRESSIONS.iter().copied()), run);
     report.assert_no_violation();
-    assert_eq!(report.coverage.gaps(&cluster), Vec::<String>::new());
+    assert_eq!(report.coverage.gaps(&start_cluster()), Vec::<String>::new());
     side_by_side(fresh_seeds(), run).assert_no_violation();
 }
 
 #[test]
 fn histories_keep_the_guarantees_through_a_crash_a_restore_and_a_failover() {
-    // One history at a time, because each needs clusters of its own.
-    let run = |seed| {
-        let cluster = start_cluster();
-        Report::of(&cluster, seed, |history| history.run_with_outages(&cluster)).assert_no_violation();
-    };
+    let run = |seed| run(seed, "outages", History::run_with_outages).assert_no_violation();
     match selected_seeds() {
         Some(seeds) => seeds.into_iter().for_each(run),
         None => OUTAGE_SEEDS.into_iter().chain(fresh_seeds()).for_each(run),
+    }
+}
+
+#[test]
+fn a_seed_repeats_its_history() {
+    for seed in selected_seeds().unwrap_or(vec![1, 2]) {
+        let [first, second] = [seed; 2].map(|seed| Report::of(seed, History::run).trace);
+        assert!(first == second, "seed {seed}\n{}", queen_tests::compare::diff(&first, &second));
     }
 }

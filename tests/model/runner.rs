@@ -1,14 +1,13 @@
-//! Runs histories side by side, each in its own thread and database, and reports those that fail.
+//! Runs histories side by side, each in its own thread and cluster, and reports those that fail.
 
 use crate::coverage::Coverage;
 use crate::history::History;
 use crate::verdict::{Stop, catch};
 use queen_tests::Cluster;
+use queen_tests::compare::mask_uuids;
 use std::sync::Mutex;
 
-/// Histories sleep for much of their time, so more of them run than the machine has cores.
-const SIDE_BY_SIDE: usize = 8;
-
+/// Databases of one cluster share transaction ids and queen's shared memory, so each history needs its own to repeat.
 pub fn start_cluster() -> Cluster {
     Cluster::start_with(&[
         // Housekeeping happens only in the steps that expect it.
@@ -18,14 +17,22 @@ pub fn start_cluster() -> Cluster {
         ("max_worker_processes", "32"),
         ("max_prepared_transactions", "64"),
         ("max_parallel_workers_per_gather", "0"),
+        // These would act by the real time.
+        ("autovacuum", "off"),
+        ("bgwriter_lru_maxpages", "0"),
+        ("checkpoint_timeout", "1d"),
         ("jit", "off"),
         ("log_min_error_statement", "panic"),
     ])
 }
 
+pub type Steps = fn(&mut History, &Cluster);
+
 #[derive(Default)]
 pub struct Report {
     pub coverage: Coverage,
+    /// The steps and answers of a single history, with their times. PostgreSQL draws some ids itself, so all are masked.
+    pub trace: String,
     histories: usize,
     undecided: usize,
     failures: Vec<String>,
@@ -33,9 +40,10 @@ pub struct Report {
 
 impl Report {
     /// Runs `steps` on a new history, and records how it ends.
-    pub fn of(cluster: &Cluster, seed: u64, steps: impl FnOnce(&mut History)) -> Self {
-        let mut history = History::new(cluster, seed);
-        let ending = catch(|| steps(&mut history));
+    pub fn of(seed: u64, steps: Steps) -> Self {
+        let cluster = start_cluster();
+        let mut history = History::new(&cluster, seed);
+        let ending = catch(|| steps(&mut history, &cluster));
         let mut violations = Vec::from_iter(history.wrong_view.take());
         if let Err(Stop::Violation(text)) = &ending {
             violations.push(format!("step {}: {text}", history.step));
@@ -46,7 +54,8 @@ impl Report {
             println!("--- steps of seed {seed}\n{}\n--- {}\n", history.trace.join("\n"), failures.join("\n--- "));
         }
         let undecided = usize::from(matches!(ending, Err(Stop::Undecided)));
-        Self { coverage: std::mem::take(&mut history.coverage), histories: 1, undecided, failures }
+        let trace = mask_uuids(&history.trace.join("\n"));
+        Self { coverage: std::mem::take(&mut history.coverage), trace, histories: 1, undecided, failures }
     }
 
     fn add(&mut self, other: Self) {
@@ -57,7 +66,7 @@ impl Report {
     }
 
     pub fn assert_no_violation(&self) {
-        let Self { histories, undecided, failures, coverage } = self;
+        let Self { histories, undecided, failures, coverage, .. } = self;
         let calls: usize = coverage.functions.values().sum();
         println!("{histories} histories with {calls} calls; {undecided} ended early: {:?}", coverage.functions);
         println!("flows have counted {:?}", coverage.flow_outcomes);
@@ -70,7 +79,7 @@ pub fn side_by_side(seeds: impl Iterator<Item = u64> + Send, run: impl Fn(u64) -
     let (seeds, total) = (Mutex::new(seeds), Mutex::new(Report::default()));
     let next_seed = || seeds.lock().expect("the seeds").next();
     std::thread::scope(|scope| {
-        for _ in 0..SIDE_BY_SIDE {
+        for _ in 0..=std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
                     let report = run(seed);

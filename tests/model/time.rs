@@ -1,7 +1,7 @@
 //! Times that the model knows only as intervals of the database's clock, and answers that may therefore be open.
 //!
-//! A call happens between the clock readings before and after it. A loaded machine makes these intervals longer, and so
-//! more answers become [`Answer::Maybe`], which allows either result.
+//! A call happens between the clock readings before and after it. If a lease or a pause ends in between, the answer
+//! is [`Answer::Maybe`], which allows either result.
 
 pub const MILLISECOND: i64 = 1000;
 pub const SECOND: i64 = 1000 * MILLISECOND;

@@ -13,10 +13,13 @@ async fn sessions(n: usize) -> Vec<Session> {
 }
 
 async fn sessions_in(cluster: &Cluster, n: usize) -> Vec<Session> {
-    let db = cluster.fresh_database().await;
+    sessions_of(cluster, &cluster.fresh_database().await, n).await
+}
+
+async fn sessions_of(cluster: &Cluster, db: &str, n: usize) -> Vec<Session> {
     let mut sessions = Vec::new();
     for _ in 0..n {
-        sessions.push(Session::open(cluster, &db).await);
+        sessions.push(Session::open(cluster, db).await);
     }
     sessions[0].append("q", "Default", &["old"]).await;
     sessions[0].pop("'q', 'g', auto_ack => true, subscription_mode => 'all'").await;
@@ -254,7 +257,8 @@ async fn partition_emptied_by_retention_is_not_ready_after_a_pop() {
 }
 
 /// Returns how often a backend has gone to sleep so far.
-pub fn count_sleeps(pid: i32) -> u64 {
+/// The test needs a cluster of its own, because the drop of any database wakes all processes.
+fn count_sleeps(pid: i32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the backend's status");
     let line =
         status.lines().find(|l| l.starts_with("voluntary_ctxt_switches")).expect("the number of context switches");
@@ -264,7 +268,8 @@ pub fn count_sleeps(pid: i32) -> u64 {
 // If each commit woke all consumers of a group, nine of ten would look for a message that the tenth has received.
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn commit_of_one_message_wakes_one_consumer_of_each_group() {
-    let s = sessions(9).await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 9).await;
     // The woken consumers go on waiting, because no message can be delivered yet.
     s[0].run(r#"SELECT queen.configure('q', '{"delayedProcessing": 3600}')"#).await;
     let mut waiting = Vec::new();
@@ -288,7 +293,8 @@ async fn commit_of_one_message_wakes_one_consumer_of_each_group() {
 
 #[queen_tests::on_ordered_engine(flavor = "multi_thread")]
 async fn acknowledgment_of_an_ordered_partition_wakes_one_consumer_of_each_group() {
-    let s = sessions(9).await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 9).await;
     let acks = 400;
     s[0].run(&format!("SELECT count(queen.push('q', '1', 'p')) FROM generate_series(0, {acks})")).await;
     let mut lease = s[0].one("SELECT lease_id FROM queen.pop('q', 'g')").await;
@@ -344,7 +350,8 @@ async fn slot_of_a_terminated_waiter_is_not_woken() {
 // A waiter that is not woken sleeps for up to a second, even if the retry is due earlier.
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
 async fn failure_with_a_delay_wakes_one_waiter() {
-    let s = sessions(5).await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 5).await;
     let failures = 100;
     s[0].run(&format!("SELECT queen.push('q', '{{}}', n::text) FROM generate_series(1, {failures}) n")).await;
     let messages = s[0].pop("'q', 'g', batch => 100, max_partitions => 0, lease_seconds => 600").await;
@@ -382,7 +389,8 @@ fn sleeps_of(sessions: &[Session]) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_acknowledgment_at_the_limit_wakes_one_consumer() {
-    let s = sessions(9).await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 9).await;
     let acks = 400;
     s[0].run(r#"SELECT queen.configure('q', '{"concurrency": 1}')"#).await;
     s[0].run(&format!("SELECT count(queen.push('q', '1')) FROM generate_series(0, {acks})")).await;
@@ -404,7 +412,8 @@ async fn an_acknowledgment_at_the_limit_wakes_one_consumer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_consumer_watches_the_clock_for_its_group() {
-    let s = sessions(9).await;
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let s = sessions_in(&cluster, 9).await;
     let waiting = start_waiting(&s).await;
     // Hints without messages, as acknowledged leases leave them: each makes a consumer look, and sleep on.
     let hints = 200;
@@ -424,7 +433,7 @@ async fn one_consumer_watches_the_clock_for_its_group() {
 // If `wait` returned true, the consumer would pop in vain and wait again, thousands of times a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn parallel_partition_is_not_ready_during_an_open_seek_or_an_open_ack_of_an_expired_lease() {
-    let s = sessions(2).await;
+    let s = sessions_of(shared_cluster(), &shared_cluster().database_with_stopped_clock(), 2).await;
     s[0].run(r#"SELECT queen.configure('q', '{"parallel": "all"}')"#).await;
     s[0].append("q", "Default", &["a"]).await;
     let lease = s[0].pop("'q', 'g', lease_seconds => 3").await[0].lease.clone().expect("a lease");

@@ -18,7 +18,7 @@ fn cpu_time(session: &Session) -> Duration {
 
 #[tokio::test]
 async fn every_function_that_reads_stored_messages_can_be_cancelled() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     // Each of 100 segments takes some milliseconds to decode.
     db.run("SELECT count(queen.push('dead', to_jsonb(repeat('x', 500000)))) FROM generate_series(1, 100)").await;
     for _ in 0..100 {

@@ -581,7 +581,7 @@ async fn a_failed_replay_does_not_stop_the_plan_and_every_outcome_is_counted() {
 
 #[queen_tests::on_both_engines]
 async fn two_runners_together_keep_the_rate_and_move_each_dead_letter_once() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     file_dead_letters(&db, 150).await;
     let plan =
         query_json(&db, "SELECT queen.dlq_plan('r', 'c', filter => '{\"queue\": \"q\"}', rate => 100, canary => 0)")

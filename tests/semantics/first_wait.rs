@@ -36,7 +36,7 @@ async fn first_pop_of_any_session_gets_the_messages_since_the_first_wait() {
 
 #[tokio::test]
 async fn message_that_creates_the_queue_and_ends_the_wait_is_delivered() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     let consumer = Session::open(shared_cluster(), &db.name).await;
     let observer = Session::open(shared_cluster(), &db.name).await;
     let wait = consumer.start("CALL queen.wait('q', 'g', 60000)");

@@ -16,7 +16,7 @@ async fn each_message_has_its_own_lease_and_an_ordered_partition_gives_one() {
 
 #[queen_tests::on_parallel_engine]
 async fn an_open_acknowledgment_does_not_hold_up_that_of_the_next_message() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     db.push("q", "a b").await;
     let acks = "SELECT format('SELECT success FROM queen.ack(%L, %L, lease_id => %L)', partition_id, transaction_id, lease_id)";
     let acks = db.rows(&format!("{acks} FROM queen.pop_each('q', batch => 2)")).await;
@@ -46,4 +46,14 @@ async fn each_call_takes_one_message_of_an_expired_lease_and_new_ones_fill_its_b
     for expected in ["2|0|3", "1|1|1", "1|2|2"] {
         assert_eq!(db.rows(pop).await, expected);
     }
+}
+
+#[test]
+fn each_message_has_its_own_lease_although_the_clock_has_not_ticked() {
+    let cluster = queen_tests::shared_cluster();
+    let db = cluster.fresh_database_blocking();
+    let clock = queen_tests::clock::Clock::repeatable(cluster, &db, 2_000_000_000_000_000, 0);
+    cluster.psql(&db, "SELECT queen.push('q', '1') FROM generate_series(1, 3)");
+    clock.advance(std::time::Duration::from_secs(1));
+    assert_eq!(cluster.psql(&db, "SELECT count(DISTINCT lease_id) FROM queen.pop_each('q', NULL, 3)"), "3");
 }

@@ -175,7 +175,7 @@ async fn bad_limit_is_named() {
 #[tokio::test]
 async fn four_consumers_share_fourteen_deliveries_a_second() {
     let jobs = if std::env::var_os("QUEEN_LONG").is_some() { 140 } else { 42 };
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     db.configure("q", r#"{"rateLimit": 14}"#).await;
     db.pop(POP).await;
     db.run("CREATE TABLE got (began timestamptz, ended timestamptz)").await;

@@ -2,6 +2,7 @@
 //!
 //! Tests compare the result of a query as text: one line per row, columns separated by `|`, NULL as `~`.
 
+use queen_tests::session::WAIT_TIMEOUT;
 pub use queen_tests::session::quote;
 use queen_tests::{Client, Engine, SUPERUSER, shared_cluster};
 use tokio_postgres::SimpleQueryMessage;
@@ -40,10 +41,18 @@ fn format_rows(rows: &[SimpleQueryMessage]) -> String {
 }
 
 impl Db {
+    /// Time passes only in sleeps such as `pg_sleep`, so a test always comes before the end of a lease or a pause.
     pub async fn new() -> Self {
-        let name = shared_cluster().fresh_database().await;
-        let client = shared_cluster().client(&name).await;
-        Self { name, client }
+        Self::open(shared_cluster().database_with_stopped_clock()).await
+    }
+
+    /// For a test in which a timeout or a budget must end while a call works, or in which sessions wait for each other.
+    pub async fn with_real_clock() -> Self {
+        Self::open(shared_cluster().fresh_database().await).await
+    }
+
+    async fn open(name: String) -> Self {
+        Self { client: shared_cluster().client(&name).await, name }
     }
 
     /// Opens another session in the same database.
@@ -55,9 +64,15 @@ impl Db {
         Self { name: self.name.clone(), client: shared_cluster().client_as(&self.name, role).await }
     }
 
+    /// PostgreSQL's timeouts do not end while the clock stands, so a call that waits by mistake would do so for ever.
+    async fn query(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, tokio_postgres::Error> {
+        let answer = tokio::time::timeout(3 * WAIT_TIMEOUT, self.client.simple_query(sql)).await;
+        answer.unwrap_or_else(|_| panic!("this does not end: {sql:.200}"))
+    }
+
     /// Returns the result as text, see above. Panics if the query fails.
     pub async fn rows(&self, sql: &str) -> String {
-        match self.client.simple_query(sql).await {
+        match self.query(sql).await {
             Ok(messages) => format_rows(&messages),
             Err(e) => panic!("{}\n{e:?}", sql.chars().take(2000).collect::<String>()),
         }
@@ -75,7 +90,7 @@ impl Db {
 
     /// Returns SQLSTATE and message of the error. Panics if the SQL succeeds.
     pub async fn error(&self, sql: &str) -> (String, String) {
-        match self.client.simple_query(sql).await {
+        match self.query(sql).await {
             Ok(messages) => panic!("no error from {sql}\n{}", format_rows(&messages)),
             Err(e) => {
                 let e = e.as_db_error().unwrap_or_else(|| panic!("connection lost in {sql:.200}: {e}"));

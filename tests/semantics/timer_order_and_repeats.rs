@@ -31,7 +31,8 @@ async fn times_in_the_past_decide_the_order_across_batches() {
 
 #[tokio::test]
 async fn a_postponed_message_is_not_overtaken() {
-    let db = queue(r#""none""#).await;
+    let db = Db::with_real_clock().await;
+    db.configure("q", r#"{"parallel": "none"}"#).await;
     db.push("q", "first").await;
     let producer = db.session().await;
     producer.run(r#"BEGIN; SELECT queen.push_batch('[{"queue": "q", "payload": 1, "transactionId": "open"}]')"#).await;

@@ -19,6 +19,13 @@ impl Db {
         self.run("CALL queen.run_timers(60000)").await;
         self.rows("SELECT count(*) FROM queen.timer").await
     }
+
+    /// Lets time pass until no timer is left.
+    async fn run_all_timers(&self) {
+        while self.run_timers().await != "0" {
+            self.run("SELECT pg_sleep(0.005)").await;
+        }
+    }
 }
 
 #[queen_tests::on_both_engines]
@@ -55,7 +62,7 @@ async fn no_message_is_stored_before_its_time() {
     let db = Db::new().await;
     db.run("SELECT queen.push('q', '1', transaction_id => n::text, delay => n * interval '10 ms') FROM generate_series(-1, 20) n").await;
     db.run("CREATE TEMP TABLE expected AS SELECT transaction_id, deliver_at FROM queen.timers").await;
-    while db.run_timers().await != "0" {}
+    db.run_all_timers().await;
     let stored = "SELECT count(*), bool_and(m.created_at >= e.deliver_at)
                     FROM expected e JOIN queen.messages('q') m USING (transaction_id)";
     assert_eq!(db.rows(stored).await, "22|t");
@@ -155,7 +162,7 @@ async fn a_scheduled_message_creates_its_queue_with_the_defaults_of_the_api_that
         ("timers_json", quote(timers), "none|none"),
     ] {
         db.run(&format!("SELECT queen.{function}({})", arguments.replace("NAME", function))).await;
-        while db.run_timers().await != "0" {}
+        db.run_all_timers().await;
         let options = "SELECT options ->> 'retryBackoff', options ->> 'parallel' FROM queen.queues";
         assert_eq!(db.rows(&format!("{options} WHERE queue = '{function}'")).await, defaults, "{function}");
     }
@@ -189,7 +196,7 @@ async fn an_encrypted_queue_stores_no_plain_text_and_waits_for_its_key() {
     assert_eq!(db.rows("SELECT count(*) FROM queen.timers WHERE last_error LIKE '%key%'").await, "2");
 
     db.run(key).await;
-    while db.run_timers().await != "0" {}
+    db.run_all_timers().await;
     assert_eq!(
         db.rows("SELECT queue, payload FROM queen.messages() ORDER BY 1").await,
         "later|\"secret\"\nq|\"secret\""

@@ -52,7 +52,7 @@ async fn a_new_worker_replaces_the_oldest_of_5000() {
 
 #[tokio::test]
 async fn reports_under_one_name_neither_wait_nor_fail() {
-    let db = Db::new().await;
+    let db = Db::with_real_clock().await;
     let other = db.session().await;
     report(&db, "a", "{}").await;
     other.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM queen.workers").await;

@@ -30,12 +30,12 @@ struct Setup {
 
 impl Setup {
     fn start(shards: usize) -> Setup {
-        Setup::of((0..shards).map(|_| Cluster::start()).collect())
+        Setup::of((0..shards).map(|_| Cluster::start_plain()).collect())
     }
 
     /// Starts a router for these servers. One that has the database already keeps it.
     fn of(shards: Vec<Cluster>) -> Setup {
-        let router = Box::leak(Box::new(Cluster::start()));
+        let router = Box::leak(Box::new(Cluster::start_plain()));
         for cluster in std::iter::once(&*router).chain(&shards) {
             cluster.try_psql(SUPERUSER, &format!("CREATE DATABASE {DATABASE}"));
             cluster.psql(DATABASE, "CREATE EXTENSION IF NOT EXISTS queen_shards CASCADE");

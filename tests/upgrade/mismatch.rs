@@ -61,7 +61,7 @@ async fn open_sessions_follow_an_update_its_rollback_and_a_new_installation() {
 
 #[tokio::test]
 async fn background_work_waits_for_the_update() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_plain();
     let database = database_of(&cluster, "0.1.0");
     let timer = "INSERT INTO queen.timer (tenant, queue, timer_key, partition, deliver_at, due_at, message_id, payload,
                                           is_encrypted, is_from_http, created_at, updated_at)

@@ -87,7 +87,7 @@ async fn the_update_does_not_deadlock_with_a_reader() {
 
 #[test]
 fn the_program_of_the_packages_updates_all_databases_and_goes_on_after_a_failure() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_plain();
     let (broken, odd) = (database_of(&cluster, "0.1.0"), database_of(&cluster, "0.0.1"));
     cluster.psql(&broken, "ALTER FUNCTION queen.flush RENAME TO other");
     cluster.psql("template1", "CREATE EXTENSION queen VERSION '0.1.0'");
@@ -108,7 +108,7 @@ fn the_program_of_the_packages_updates_all_databases_and_goes_on_after_a_failure
 
 #[test]
 fn revoked_memberships_and_storage_parameters_stay() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_plain();
     let database = database_of(&cluster, "0.1.0");
     cluster.psql(
         &database,

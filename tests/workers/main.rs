@@ -86,7 +86,8 @@ fn is_long() -> bool {
 fn trial<F: Future<Output = ()>>(name: String, case: impl FnOnce() -> F + Send + 'static) -> Trial {
     Trial::test(name, move || {
         // Relays run on the other thread, so they go on while a case waits for pg_ctl.
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(case());
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        queen_tests::databases::dropping_afterwards(|| runtime.block_on(case()));
         Ok(())
     })
 }

@@ -59,9 +59,11 @@ async def running(worker: Worker, url: str = URL) -> AsyncIterator[None]:
 
 async def wait_for(condition: Callable[[], object]) -> None:
     """Wait until the condition is true."""
+    pause = 0.005
     async with asyncio.timeout(60):
         while not condition():
-            await asyncio.sleep(0.005)
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, 0.025)
 
 
 def value(database: psycopg.Connection, sql: Any, *arguments: object) -> Any:

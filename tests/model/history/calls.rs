@@ -8,7 +8,7 @@ use super::transactions::Mode;
 use super::work::Hold;
 use crate::connection::{Json, as_json};
 use crate::reference::outcomes::Outcome;
-use crate::time::Moment;
+use crate::time::{MILLISECOND, Moment};
 use queen_tests::session::{describe, sqlstate};
 use serde_json::Value;
 
@@ -16,6 +16,7 @@ const QUERY_CANCELED: &str = "57014";
 
 /// Procedures that give up waiting for a lock by themselves.
 const IMPATIENT: [&str; 2] = ["CALL queen.wait", "CALL queen.run_timers"];
+const THEIR_LOCK_TIMEOUT: i64 = 50 * MILLISECOND;
 
 impl History {
     pub(super) fn log(&mut self, text: &str) {
@@ -54,7 +55,9 @@ impl History {
         let may_cancel = self.random.once_in(2) && !sql.starts_with("CALL");
         let mut is_cancelled = false;
         let result = self.session().connection.clone().call(sql, || {
-            if !is_cancelled && !IMPATIENT.iter().any(|procedure| sql.starts_with(procedure)) {
+            if IMPATIENT.iter().any(|procedure| sql.starts_with(procedure)) {
+                self.outlast_wait();
+            } else if !is_cancelled {
                 is_cancelled = self.end_wait(may_cancel);
             }
         });
@@ -87,10 +90,19 @@ impl History {
         self.now = Moment::exactly(self.observer.clock());
     }
 
+    /// If the call waits for a lock, advances the clock to the time at which it gives up.
+    fn outlast_wait(&self) {
+        let pid = self.session().connection.pid();
+        let since = format!("SELECT micros(waitstart) FROM pg_locks WHERE pid = {pid} AND NOT granted");
+        if let Some(since) = self.observer.peek(&since).as_i64() {
+            self.driver.clock.advance_to(since + THEIR_LOCK_TIMEOUT);
+        }
+    }
+
     /// If the call waits for another session, ends the wait. Returns whether it has cancelled the call.
     fn end_wait(&mut self, may_cancel: bool) -> bool {
         let pid = self.session().connection.pid();
-        let blockers = self.observer.read(&format!(
+        let blockers = self.observer.peek(&format!(
             "SELECT to_json(pg_blocking_pids(pid)) FROM pg_stat_get_activity({pid}) WHERE wait_event_type = 'Lock'"
         ));
         let blocks = |index: &usize| {

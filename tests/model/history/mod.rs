@@ -28,23 +28,29 @@ mod views;
 mod watcher;
 mod work;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, Driver};
 use crate::coverage::Coverage;
 use crate::random::Random;
 use crate::reference::{Name, Place, State};
 use crate::themes::{self, Theme};
-use crate::time::Moment;
+use crate::time::{Moment, SECOND};
 use queen_tests::Cluster;
+use queen_tests::clock::Clock;
 pub use rates::CountedPop;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
-use tokio::runtime::Runtime;
+use std::time::Duration;
 use transactions::Session;
 use watcher::Watcher;
 use work::Hold;
 
 const STEPS: usize = 200;
 const STEPS_BETWEEN_VERIFICATIONS: usize = 20;
+
+/// Histories begin in the minute after 2050-06-01 00:00 UTC, which must be later than the real time of their template.
+const START: i64 = 2_537_654_400 * SECOND;
+/// How long a statement takes, from a fast machine to an overloaded one.
+const STATEMENT_MICROS: [u64; 4] = [101, 503, 2003, 7001];
 
 /// The first session stays in autocommit mode.
 const SESSIONS: usize = 4;
@@ -91,14 +97,20 @@ pub struct History {
     rates: rates::Rates,
     /// Counts up, for payloads and ids.
     last_number: i64,
-    runtime: Rc<Runtime>,
+    driver: Rc<Driver>,
 }
 
 impl History {
     pub fn new(cluster: &Cluster, seed: u64) -> Self {
-        let runtime = Rc::new(tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime"));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let database = cluster.fresh_database_blocking();
-        let observer = Connection::open(&runtime, cluster, &database);
+        let mut random = Random::new(!seed);
+        let clock = Clock::repeatable(cluster, &database, START + random.below(60 * SECOND as usize) as i64, seed);
+        let statement_time = Duration::from_micros(random.pick(&STATEMENT_MICROS));
+        let driver = Rc::new(Driver { runtime, clock, statement_time });
+        let lock_each_schedule = random.pick(&["on", "off"]);
+        let observer = Connection::open(&driver, cluster, &database);
+        observer.read(&queen_tests::alter_database(&database, &[("queen.lock_each_schedule", lock_each_schedule)]));
         observer.read(
             "CREATE FUNCTION micros(timestamptz) RETURNS bigint RETURN extract(epoch FROM $1) * 1000000;
              CREATE FUNCTION time_at(bigint) RETURNS timestamptz RETURN to_timestamp(0) + $1 * interval '1 us'",
@@ -115,7 +127,7 @@ impl History {
             sessions: Vec::new(),
             spares: Vec::new(),
             now: Moment::exactly(observer.clock()),
-            watcher: Watcher::new(Connection::open(&runtime, cluster, &database)),
+            watcher: Watcher::new(Connection::open(&driver, cluster, &database)),
             database,
             observer,
             current: 0,
@@ -126,7 +138,7 @@ impl History {
             passed_timers: HashSet::new(),
             rates: rates::Rates::default(),
             last_number: 0,
-            runtime,
+            driver,
         }
     }
 
@@ -134,9 +146,6 @@ impl History {
         self.begin_history(cluster);
         self.make_steps(STEPS);
         self.drain();
-        // A long run would fill the disk.
-        let other = Connection::open(&self.runtime, cluster, queen_tests::SUPERUSER);
-        other.read(&format!("DROP DATABASE {} WITH (FORCE)", self.database));
     }
 
     fn begin_history(&mut self, cluster: &Cluster) {
@@ -150,7 +159,7 @@ impl History {
 
     /// Gives every session a new connection.
     fn connect(&mut self, cluster: &Cluster) {
-        let open = || Connection::open(&self.runtime, cluster, &self.database);
+        let open = || Connection::open(&self.driver, cluster, &self.database);
         self.observer = open();
         self.watcher = Watcher::new(open());
         self.spares = vec![open(), open()];
@@ -161,7 +170,7 @@ impl History {
     fn make_steps(&mut self, steps: usize) {
         for _ in 0..steps {
             self.step += 1;
-            // Each step has its own numbers, so that a result that depends on the time changes few later choices.
+            // Each step has its own numbers, so that a change of one step changes few later choices.
             self.random = Random::new(self.seed.wrapping_mul(1_000_003).wrapping_add(self.step as u64));
             self.random = Random::new(self.random.below(usize::MAX) as u64);
             let calls = self.trace.len();

@@ -5,6 +5,7 @@ use super::pops::Pop;
 use super::transactions::Mode;
 use crate::connection::Json;
 use queen_tests::Cluster;
+use queen_tests::frozen::Frozen;
 
 const STEPS_BETWEEN_OUTAGES: usize = 80;
 
@@ -17,6 +18,7 @@ impl History {
         self.restore(primary);
 
         let standby = primary.start_standby(&[]);
+        self.driver.clock.share_with(&standby, &self.database);
         self.work_until_outage();
         self.pop_behind_open_pop();
         self.flush_log();
@@ -46,6 +48,9 @@ impl History {
     /// A crash keeps every commit, except that it may undo the last pops and renewals.
     fn crash(&mut self, cluster: &Cluster) {
         self.pop_behind_open_pop();
+        // The seed decides what reaches the disk, and not the moment at which the WAL writer wakes up.
+        let wal_writer = Frozen::when(self.observer.session(), "wait_event = 'WalWriterMain'");
+        let wal_writer = self.driver.runtime.block_on(wal_writer);
         self.flush_log();
         for durable_step in [Self::push_batch, Self::ack, Self::ack_with_result, Self::fire_timers] {
             durable_step(self);
@@ -64,8 +69,12 @@ impl History {
             self.pop_with(&Pop { lease_seconds: Some(3600), ..Pop::plain(queue, group, 2) });
             self.autocommit();
         }
+        if self.random.once_in(2) {
+            self.flush_log();
+        }
         self.log("-- crash");
-        cluster.stop_immediate();
+        cluster.kill();
+        drop(wal_writer);
         cluster.restart();
         self.reconnect(cluster);
         let survives = self.tickets.get(tickets).is_some_and(|ticket| {
@@ -93,7 +102,9 @@ impl History {
             self.end_overlap(overlap, false);
             self.autocommit();
         }
+        self.end_watcher();
         self.database = cluster.empty_database();
+        self.driver.clock.share_with(cluster, &self.database);
         cluster.pg_restore(&dump, &self.database, &[]);
         self.sessions.iter_mut().for_each(|session| session.forget_transaction());
         self.theme.queues.iter().for_each(|queue| self.forget_deliveries(queue));

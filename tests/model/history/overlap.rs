@@ -47,8 +47,9 @@ impl History {
         let mut others = (0..self.sessions.len()).filter(|&index| index != self.current);
         let mut other = || self.idle_connection(others.next().expect("a session"));
         let (predecessor, keeper, successor) = (other(), other(), other());
-        let stopped = self.runtime.block_on(StoppedCommit::of(predecessor.session(), keeper.session(), &first));
-        self.runtime.block_on(commit_behind(successor.session(), &second));
+        self.read_clock();
+        let stopped = self.driver.runtime.block_on(StoppedCommit::of(predecessor.session(), keeper.session(), &first));
+        self.driver.runtime.block_on(commit_behind(successor.session(), &second));
         Some(Overlap { stopped, open, committed })
     }
 
@@ -61,9 +62,9 @@ impl History {
         self.log(if commits { "-- the stopped commit succeeds" } else { "-- the stopped commit fails" });
         let (queue, partition, hole) = (committed.queue, committed.partition, open.len() as i64);
         if commits {
-            self.runtime.block_on(stopped.succeed());
+            self.driver.runtime.block_on(stopped.succeed());
         } else {
-            self.runtime.block_on(stopped.fail());
+            self.driver.runtime.block_on(stopped.fail());
             open.clear();
             self.change(move |state| {
                 state.queue_mut(queue).partitions.get_mut(partition).expect("a partition").end += hole

@@ -146,7 +146,7 @@ impl History {
 
     pub(super) fn sleep_for(&mut self, milliseconds: u64) {
         self.log(&format!("-- sleep for {milliseconds} ms"));
-        std::thread::sleep(std::time::Duration::from_millis(milliseconds));
+        self.driver.clock.advance(std::time::Duration::from_millis(milliseconds));
     }
 }
 

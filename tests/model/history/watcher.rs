@@ -1,5 +1,5 @@
 //! A consumer that sleeps in `wait` while the history goes on. It begins after a pause, because a consumer whose group has
-//! been quiet for a second skips its checks.
+//! been quiet for a second skips its checks. It runs only between two steps, so that a history repeats.
 
 use super::History;
 use crate::connection::{Connection, Json};
@@ -33,6 +33,7 @@ impl Watcher {
 impl History {
     /// Lets the watcher wait for a group that has nothing to do, unless it waits already.
     pub(super) fn start_watcher(&mut self) {
+        self.let_watcher_run();
         let began = self.observer.clock();
         let mut groups: Vec<_> = self.committed.groups().into_iter().collect();
         groups.retain(|&(queue, group)| {
@@ -43,18 +44,37 @@ impl History {
         if let Some((queue, group)) = self.random.any(&groups).filter(|_| !is_waiting) {
             self.log(&format!("-- another consumer begins to wait for {group} in {queue}"));
             let sql = format!("CALL queen.wait('{queue}', '{group}', {})", TIMEOUT / 1000);
+            self.driver.clock.hold(self.watcher.connection.pid());
             self.watcher.wait = Some(Wait { queue, group, began, call: self.watcher.connection.start(&sql) });
+            self.let_watcher_run();
+        }
+    }
+
+    fn let_watcher_run(&self) {
+        if let Some(wait) = &self.watcher.wait {
+            self.driver.runtime.block_on(self.driver.clock.give_turn(|| wait.call.is_finished()));
+        }
+    }
+
+    /// Lets the watcher's call end, which would otherwise stay behind in a database that the history leaves.
+    pub(super) fn end_watcher(&mut self) {
+        if let Some(wait) = self.watcher.wait.take() {
+            self.observer.read(&format!("SELECT pg_terminate_backend({})", self.watcher.connection.pid()));
+            self.driver.clock.release();
+            _ = self.driver.runtime.block_on(wait.call.try_result());
         }
     }
 
     /// Checks that the watcher wakes up if its group has a due message.
     pub(super) fn check_watcher(&mut self) {
         let Some(&Wait { queue, group, began, .. }) = self.watcher.wait.as_ref() else { return };
+        self.let_watcher_run();
         self.current = 0;
         self.just_released.clear();
         let Some((place, offset)) = self.first_due(queue, group, Moment::exactly(self.now.latest)) else { return };
         let Some(wait) = self.watcher.wait.take() else { return };
         let has_time_left = self.observer.clock() < began + TIMEOUT / 2;
+        self.driver.clock.release();
         let is_ready = self.watcher.connection.finish(wait.call).is_true();
         // A lease or a deadline may have ended meanwhile, and have made the message undeliverable.
         let is_still_due = || self.first_due(queue, group, Moment::exactly(self.observer.clock())).is_some();
