@@ -7,12 +7,15 @@
 // APPROVER_TOKEN   token of another person with the role read-write or admin
 // READER_TOKEN     token with the role read-only
 // PSQL             program psql, which PGHOST and the like lead to the sidecar's database as a superuser; psql by default
-// SCREENSHOTS      folder for a picture of each checked page; none without it
+// SCREENSHOTS      folder for a picture of each checked page; without it, only failed ones go to target/console/
 // CHROMIUM         program of the browser; chromium by default
-// The arguments select scenarios by a part of their name.
+// The arguments select scenarios by a part of their name. With --list, it prints their names, and with --stdin, it runs those
+// whose names it reads.
 import { execFileSync } from "node:child_process"
 import { mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
+import { createInterface } from "node:readline"
+import { fileURLToPath } from "node:url"
 import { deadLetterScenarios } from "./dead-letters.mjs"
 import { incidentScenarios } from "./incidents.mjs"
 import { jobScenarios } from "./jobs.mjs"
@@ -26,6 +29,7 @@ const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8")
 const { CONSOLE_URL, PLANNER_TOKEN, APPROVER_TOKEN, READER_TOKEN, SCREENSHOTS, CHROMIUM = "chromium" } = process.env
 const server = new URL(CONSOLE_URL.endsWith("/") ? CONSOLE_URL : `${CONSOLE_URL}/`)
 const address = path => new URL(`console/${path}`, server).href
+const PICTURES = SCREENSHOTS ?? fileURLToPath(new URL("../../target/console", import.meta.url))
 const WIDE = { width: 1380, height: 900 }
 const PHONE = { width: 360, height: 740 }
 /** The longest wait for anything on a page, in milliseconds. A wait takes about a second, but far longer on a busy machine. */
@@ -135,15 +139,17 @@ async function person(browser, token, viewport = WIDE, timezoneId = undefined) {
                 await page.evaluate(async () => { for (let frames = 0; frames < 3; frames++) await new Promise(requestAnimationFrame) })
                 // The policy of the page forbids scripts in it, but not those of the browser's own tools.
                 const session = await context.newCDPSession(page)
+                const loaded = await session.send("Runtime.evaluate", { expression: "typeof axe" })
+                if (loaded.result.value === "undefined") await session.send("Runtime.evaluate", { expression: axe })
                 const { result } = await session.send("Runtime.evaluate", {
-                    expression: `${axe}; axe.run().then(found => JSON.stringify(found.violations.map(rule => [rule.id, rule.nodes.map(node => node.target)])))`,
+                    expression: `axe.run({ resultTypes: ["violations"] }).then(found => JSON.stringify(found.violations.map(rule => [rule.id, rule.nodes.map(node => node.target)])))`,
                     awaitPromise: true, returnByValue: true,
                 })
                 await session.detach()
                 if (result.value !== "[]") problems.push(`${name}, ${colorScheme}, ${size.width}: ${result.value}`)
                 const overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)
                 if (overflow > 0) problems.push(`${name} is ${overflow} px too wide at ${size.width}`)
-                if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/${name}-${colorScheme}-${size.width}.png`, fullPage: true })
+                if (SCREENSHOTS || result.value !== "[]" || overflow > 0) await page.screenshot({ path: `${PICTURES}/${name}-${colorScheme}-${size.width}.png`, fullPage: true })
             }
             await page.setViewportSize(viewport)
             await page.emulateMedia({ colorScheme: "light" })
@@ -884,22 +890,30 @@ const scenarios = {
     },
 }
 
-if (SCREENSHOTS) mkdirSync(SCREENSHOTS, { recursive: true })
+const parts = process.argv.slice(2)
+if (parts.includes("--list")) {
+    console.log(Object.keys(scenarios).join("\n"))
+    process.exit()
+}
+mkdirSync(PICTURES, { recursive: true })
 const executablePath = execFileSync("sh", ["-c", 'command -v "$0"', CHROMIUM], { encoding: "utf8" }).trim()
 const browser = await chromium.launch({ executablePath, timeout: TIMEOUT, args: ["--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run"] })
-for (const [name, run] of Object.entries(scenarios)) {
-    if (process.argv.length > 2 && !process.argv.slice(2).some(part => name.includes(part))) continue
+const selected = Object.keys(scenarios).filter(name => parts.length === 0 || parts.some(part => name.includes(part)))
+for await (const name of parts.includes("--stdin") ? createInterface({ input: process.stdin }) : selected) {
     const start = Date.now()
     checking = 0
     try {
-        const report = await run(browser)
+        const report = await scenarios[name](browser)
         console.log(`ok      ${name} (${report ?? `${((Date.now() - start - checking) / 1000).toFixed(1)} s`})`)
     } catch (error) {
-        console.log(`FAILED  ${name}: ${error.message}`)
+        console.log(`FAILED  ${name}: ${error.message.replaceAll("\n", " ")}`)
         process.exitCode = 1
         // Its pages would go on loading, and slow down the other scenarios.
-        for (const context of browser.contexts()) {
-            for (const page of context.pages()) await page.unrouteAll({ behavior: "ignoreErrors" })
+        for (const [n, context] of browser.contexts().entries()) {
+            for (const page of context.pages()) {
+                await page.unrouteAll({ behavior: "ignoreErrors" })
+                await page.screenshot({ path: `${PICTURES}/${name.replace(/\W+/g, "-")}-${n}.png`, fullPage: true }).catch(console.error)
+            }
             await context.close()
         }
     }

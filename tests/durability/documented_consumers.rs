@@ -3,10 +3,8 @@
 
 use queen_tests::session::{Session, WAIT_TIMEOUT};
 use queen_tests::shared_cluster;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -263,47 +261,20 @@ async fn documented_rust_consumer_books_each_payment_once_if_its_connection_brea
     assert_eq!(balance(&session).await, 150);
 }
 
-/// Returns a python3 with psycopg: the system's, or one in a virtual environment below the target folder. Returns
-/// `None` if psycopg cannot be installed.
-fn python_with_psycopg() -> Option<PathBuf> {
-    let has = |python: &Path| {
-        let import = Command::new(python).args(["-c", "import psycopg"]).stderr(Stdio::null()).status();
-        import.is_ok_and(|status| status.success())
-    };
-    let venv = Path::new(env!("CARGO_TARGET_TMPDIR")).join("psycopg");
-    let (system, own) = (PathBuf::from("python3"), venv.join("bin/python"));
-    if has(&system) {
-        return Some(system);
-    }
-    if !has(&own) {
-        let made = Command::new(&system).args(["-m", "venv"]).arg(&venv).status();
-        assert!(made.is_ok_and(|status| status.success()), "python3 with venv is needed");
-        let install = ["-m", "pip", "install", "-q", "--disable-pip-version-check", "psycopg[binary]>=3.2,<4"];
-        _ = Command::new(&own).args(install).status();
-    }
-    Some(own).filter(|python| has(python))
-}
-
-/// Returns a command that runs this Python program with `DATABASE_URL`. Returns `None` if psycopg cannot be installed.
-fn python(program: &str, db: &str) -> Option<Command> {
-    // Tests run at the same time, and only one of them may create the virtual environment.
-    static PYTHON: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let Some(python) = PYTHON.get_or_init(python_with_psycopg) else {
-        queen_tests::report_missing_program("The consumers in Python need psycopg, which cannot be installed.");
-        return None;
-    };
+/// Returns a command that runs this Python program with `DATABASE_URL`. Needs `make python-packages`.
+fn python(program: &str, db: &str) -> Command {
     let cluster = shared_cluster();
     let url = format!("host={} port={} user=postgres dbname={db}", cluster.socket_dir().display(), cluster.port());
-    let mut command = Command::new(python);
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../target/python/bin/python"));
     command.args(["-c", program]).env("DATABASE_URL", url);
-    Some(command)
+    command
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_python_consumer_books_each_payment_once() {
     let (db, session) = create_bank().await;
     for _ in 0..2 {
-        let Some(mut program) = python(code_block(CONSUMERS, "python", "def book_one"), &db) else { return };
+        let mut program = python(code_block(CONSUMERS, "python", "def book_one"), &db);
         let output = program.output().expect("python");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(balance(&session).await, 110);
@@ -315,7 +286,7 @@ async fn documented_python_consumer_books_each_payment_once() {
 async fn documented_python_consumer_files_invalid_payments_as_dead_letters() {
     let (db, session) = create_bank().await;
     pay_with_errors(&session).await;
-    let Some(mut program) = python(code_block(CONSUMERS, "python", "def book_one"), &db) else { return };
+    let mut program = python(code_block(CONSUMERS, "python", "def book_one"), &db);
     let output = program.output().expect("python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_errors_are_dead_letters(&session).await;
@@ -339,7 +310,7 @@ async fn payment_that_kills_its_consumer_becomes_a_dead_letter_if_the_pop_commit
     let (mut killed, begun) = (0, Instant::now());
     while balance(&session).await < 111 {
         assert!(begun.elapsed() < WAIT_TIMEOUT, "the next payment is not booked");
-        let Some(mut program) = python(program, &db) else { return };
+        let mut program = python(program, &db);
         killed += i32::from(!program.output().expect("python").status.success());
     }
     assert_eq!(killed, 3);
@@ -375,7 +346,7 @@ async fn sql_consumer_of_the_tutorial_files_an_invalid_order_as_a_dead_letter() 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_python_consumer_files_an_invalid_order_as_a_dead_letter_and_bills_later_ones() {
     let (db, session) = create_shop().await;
-    let Some(mut program) = python(code_block(CONSUMERS, "python", "def bill_one"), &db) else { return };
+    let mut program = python(code_block(CONSUMERS, "python", "def bill_one"), &db);
     let mut consumer = program.spawn().expect("python");
     let wait_until_billed = async |orders| {
         let begun = Instant::now();

@@ -1,11 +1,9 @@
 //! The web console: its files, and the routes that it polls.
 
 use crate::{shared_sidecar, sidecar, sidecar_with, unique_queue};
-use queen_tests::browser::require_chromium;
 use queen_tests::sidecar::{Method, Response, Sidecar, Value, json};
 use queen_tests::{Cluster, SUPERUSER, shared_cluster};
 use reqwest::header::{ETAG, IF_NONE_MATCH};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -265,29 +263,4 @@ async fn me_says_what_the_caller_may_do() {
     me("x").await.expect(401);
     // The console's page must open before the user has entered a token.
     assert_eq!(http.get("/console/").await.status, 200);
-}
-
-/// Runs the scenarios of `tests/console/run.mjs`. Pictures of all pages go to `target/console/`.
-#[test]
-fn alerts_and_replays_work_in_a_browser() {
-    require_chromium();
-    let cluster = shared_cluster();
-    let database = cluster.fresh_database_blocking();
-    let http = Sidecar::start_with(cluster, &database, &crate::dead_letters::AUTHENTICATION);
-    let output = Command::new("node")
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/console/run.mjs"))
-        .env("CONSOLE_URL", http.url())
-        .env("PLANNER_TOKEN", crate::dead_letters::GRACE)
-        .env("APPROVER_TOKEN", crate::dead_letters::ADA)
-        .env("READER_TOKEN", crate::dead_letters::EVE)
-        .env("PSQL", cluster.psql_command(&database).get_program())
-        .env("PGHOST", cluster.socket_dir())
-        .envs([("PGPORT", cluster.port()), ("PGUSER", SUPERUSER), ("PGDATABASE", database.as_str())])
-        .env("SCREENSHOTS", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/console"))
-        .output()
-        .expect("this test needs the program node: scripts/prerequisites.sh node");
-    let (report, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    // With --nocapture, this shows the clicks and times of the scenarios.
-    println!("{report}");
-    assert!(output.status.success(), "a scenario failed:\n{report}{errors}");
 }

@@ -38,7 +38,7 @@ fn script(name: &str) -> Command {
 
 fn start_oauth2_proxy(address: SocketAddr, issuer: &str, sidecar: &str) -> Server {
     let (installed, folder) = (format!("{ROOT}/target/oauth2-proxy"), Folder::new("oauth2-proxy"));
-    output_of(Command::new(format!("{ROOT}/scripts/conda.sh")).args([&installed, "oauth2-proxy=7.15.1"]));
+    assert!(std::path::Path::new(&installed).exists(), "this test needs oauth2-proxy: make long-prerequisites");
     let mut settings = adapt(block_of_the_guide("toml"), ISSUER_OF_THE_GUIDE, issuer);
     settings = adapt(&settings, "127.0.0.1:4180", &address.to_string());
     settings = adapt(&settings, "http://127.0.0.1:6632", sidecar);

@@ -1,6 +1,7 @@
 //! The first example in the README of `queen-jobs` works as it is written, also after it has lost its connections.
 
 use crate::support::url;
+use queen_tests::libraries::{CURRENT, Program};
 use queen_tests::session::Session;
 use queen_tests::shared_cluster;
 use std::fs;
@@ -16,14 +17,6 @@ fn block<'a>(page: &'a str, heading: &str, language: &str) -> &'a str {
     block.split_once("\n```").unwrap().0
 }
 
-/// Replaces the crate registry: crates come from cargo's local copies, in the versions that this workspace uses.
-const CARGO: &str = r#"#!/bin/sh
-export CARGO_NET_OFFLINE=true CARGO_TARGET_DIR="$WORKSPACE/target"
-[ ! -e Cargo.toml ] || [ -e Cargo.lock ] || cp "$WORKSPACE/Cargo.lock" .
-# With this workspace's profile, cargo reuses the crates that it has already built.
-exec "$REAL_CARGO" --config 'profile.dev.package."*".debug=false' "$@"
-"#;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_example_works_as_it_is_written() {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -34,23 +27,16 @@ async fn the_first_example_works_as_it_is_written() {
     let cluster = shared_cluster();
     let database = cluster.empty_database();
     let folder = std::env::temp_dir().join(format!("queen-first-minutes-{}", std::process::id()));
-    fs::create_dir_all(folder.join("bin")).unwrap();
-    fs::write(folder.join("bin/cargo"), CARGO).unwrap();
-    // With `exec`, the test can end the program instead of the shell.
-    let script = format!(
-        "set -eu; chmod +x bin/cargo; PATH=\"$PWD/bin:$PATH\"\n{commands}\ncat > src/main.rs <<'END'\n{program}\nEND\n\
-         cargo build; exec \"$WORKSPACE/target/debug/hello\""
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("main.rs"), program).unwrap();
+    // `make test-install` runs the other commands, which download and compile crates.
+    let psql = commands.lines().next().unwrap();
+    assert!(
+        Command::new("sh").args(["-c", psql]).env("DATABASE_URL", url(cluster, &database)).status().unwrap().success()
     );
-    let mut hello = Command::new("sh")
-        .args(["-c", &script])
-        .current_dir(&folder)
-        .env("WORKSPACE", workspace)
-        .env("QUEEN", workspace)
-        .env("REAL_CARGO", env!("CARGO"))
-        .env("DATABASE_URL", url(cluster, &database))
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let program = Program::build(&folder.join("main.rs"), CURRENT);
+    let mut hello =
+        program.command().env("DATABASE_URL", url(cluster, &database)).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(hello.stdout.take().unwrap()).lines().map_while(Result::ok);
     let mut greetings: Vec<String> = lines.by_ref().filter(|line| line.starts_with("Hello")).take(2).collect();
     greetings.sort();

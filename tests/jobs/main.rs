@@ -13,7 +13,6 @@ mod odd_messages;
 mod order;
 mod pgbouncer;
 mod priorities_and_rates;
-mod python;
 mod queuey;
 mod reports;
 mod restarts;

@@ -6,9 +6,12 @@
 //! - `check` uses what the library offers.
 //! - `enqueue` leaves jobs of all kinds, and `work` runs them.
 
+mod python_package;
+
 use libtest_mimic::{Arguments, Failed, Trial};
 use queen_tests::libraries::{CURRENT, Program};
-use queen_tests::shared_cluster;
+use queen_tests::releases::grant_singly;
+use queen_tests::{SUPERUSER, shared_cluster};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -37,6 +40,11 @@ fn unpack_program(release: &str, language: &str) -> Result<PathBuf, Failed> {
     Ok(folder.join(language))
 }
 
+fn url(database: &str, login: &str) -> String {
+    let (host, port) = (shared_cluster().socket_dir().display(), shared_cluster().port());
+    format!("postgresql:///{database}?user={login}&host={host}&port={port}")
+}
+
 /// A program with the library of one release.
 struct Build {
     program: Program,
@@ -51,10 +59,11 @@ impl Build {
     }
 
     fn run(&self, argument: &str, database: &str) -> Result<(), Failed> {
-        let cluster = shared_cluster();
-        let (host, port) = (cluster.socket_dir().display(), cluster.port());
-        let url = format!("postgresql:///{database}?user=postgres&host={host}&port={port}");
-        let output = self.program.command().arg(argument).env("DATABASE_URL", url).output()?;
+        self.run_as(SUPERUSER, argument, database)
+    }
+
+    fn run_as(&self, login: &str, argument: &str, database: &str) -> Result<(), Failed> {
+        let output = self.program.command().arg(argument).env("DATABASE_URL", url(database, login)).output()?;
         if output.status.success() {
             return Ok(());
         }
@@ -64,9 +73,23 @@ impl Build {
 
     fn check(&self) -> Result<(), Failed> {
         let database = shared_cluster().fresh_database_blocking();
-        self.run("check", &database)?;
+        self.check_as(SUPERUSER, &database)
+    }
+
+    /// Checks in an updated database, as a login that got each right of the release's `queen_admin` by itself.
+    fn check_with_single_grants_of(&self, release: &str) -> Result<(), Failed> {
+        let (cluster, database) = (shared_cluster(), shared_cluster().empty_database());
+        let login = format!("login_{database}");
+        cluster.psql(&database, &format!("CREATE EXTENSION queen VERSION '{release}'"));
+        cluster.psql(&database, &grant_singly("queen_admin", &login));
+        cluster.psql(&database, &format!("ALTER DATABASE {database} OWNER TO {login}; ALTER EXTENSION queen UPDATE"));
+        self.check_as(&login, &database)
+    }
+
+    fn check_as(&self, login: &str, database: &str) -> Result<(), Failed> {
+        self.run_as(login, "check", database)?;
         // A program that finds another library, or runs nothing, must not pass.
-        let used = shared_cluster().psql(&database, "SELECT DISTINCT library FROM queen.workers");
+        let used = shared_cluster().psql(database, "SELECT DISTINCT library FROM queen.workers");
         assert_eq!(used, format!("{} {}", self.language, self.version));
         Ok(())
     }
@@ -82,6 +105,7 @@ fn frozen_program_works(release: &'static str, language: &'static str, main: &st
     let source = unpack_program(release, language)?.join(main);
     let new = Build::new(&source, language, CURRENT);
     new.check()?;
+    new.check_with_single_grants_of(release)?;
     let old = Build::new(&source, language, release);
     old.check()?;
     old.enqueue_for(&new)?;
@@ -104,5 +128,6 @@ fn main() -> ExitCode {
         let name = format!("{language}::the_program_for_the_next_release_works");
         trials.push(Trial::test(name, move || next_program_works(language, main)));
     }
+    trials.extend(python_package::trials());
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

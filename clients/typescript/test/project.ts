@@ -22,17 +22,29 @@ export function run(program: string, ...words: string[]): string {
   }
 }
 
-/** Copies a project into the folder, and installs nothing but the package. */
+/** Copies a project into the folder, and unpacks the package there. `make test-install` installs it with npm. */
 export function install(project: string): void {
   cpSync(project, folder, { recursive: true, filter: (path) => !path.endsWith("node_modules") });
   writeFileSync(`${folder}/package.json`, '{"private": true}');
   // The package is compiled already, and other tests read it.
   const tarball = run("npm", "pack", "--ignore-scripts", "--silent", PACKAGE).trim();
-  // With these versions, npm finds everything in its cache.
-  cpSync(`${PACKAGE}/package-lock.json`, `${folder}/package-lock.json`);
-  // By default, npm repeats a request that gets no answer only after five minutes.
-  const network = ["--prefer-offline", "--fetch-timeout=30000", "--no-audit", "--no-fund"];
-  run("npm", "install", "--ignore-scripts", ...network, `./${tarball}`);
+  const installed = `${folder}/node_modules/queen-jobs`;
+  mkdirSync(installed, { recursive: true });
+  run("tar", "-xzf", tarball, "--strip-components=1", "-C", installed);
+  const { version, dependencies } = JSON.parse(readFileSync(`${installed}/package.json`, "utf8"));
+  writeFileSync(`${folder}/package.json`, JSON.stringify({ private: true, dependencies: { "queen-jobs": version } }));
+  copyPackages(dependencies);
+}
+
+/** Copies packages of the checkout, with those that they need. A link would also lead to the packages of the tests. */
+function copyPackages(versions: Record<string, string> = {}): void {
+  for (const name of Object.keys(versions)) {
+    const path = `${folder}/node_modules/${name}`;
+    if (existsSync(path)) continue;
+    cpSync(`${PACKAGE}/node_modules/${name}`, path, { recursive: true });
+    const { dependencies, optionalDependencies } = JSON.parse(readFileSync(`${path}/package.json`, "utf8"));
+    copyPackages({ ...dependencies, ...optionalDependencies });
+  }
 }
 
 /**
