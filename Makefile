@@ -5,6 +5,8 @@ PG_CONFIG ?= /usr/lib/postgresql/15/bin/pg_config
 # The build profile of `up`, `demo` and `shards`. Use `release` for measurements.
 PROFILE = quick
 BIOME_VERSION = 2.6.11
+PYTHON_LOCK = clients/python/tests/constraints.txt
+PIP_INSTALL = target/python/bin/pip install -q --disable-pip-version-check --constraint $(PYTHON_LOCK)
 
 export PG_CONFIG
 export PGRX_PG_CONFIG_PATH := $(PG_CONFIG)
@@ -16,9 +18,9 @@ CARGO ?= cargo
 WRITABLE = PG_CONFIG=$$(scripts/writable-postgres.sh) && PGRX_PG_CONFIG_PATH=$$PG_CONFIG
 
 .DEFAULT_GOAL := help
-.PHONY: help console console-packages python-packages typescript-packages pictures demo test test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
+.PHONY: help console console-packages python-packages typescript-packages pictures demo test test-all test-rest t python-lock test-long test-assert test-versions test-sdk up shards down bench lint fmt install package prerequisites test-prerequisites
 .PHONY: lint-quick lint-rust lint-format lint-scripts lint-dependencies lint-console lint-clippy lint-schema lint-layers
-.PHONY: test-install package-libraries lint-workflows assert-prerequisites lint-prerequisites
+.PHONY: test-install package-libraries lint-workflows long-prerequisites assert-prerequisites lint-prerequisites
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -27,12 +29,21 @@ help: ## list the targets
 demo: prerequisites ## show a tour in SQL and over HTTP, and then the web console, in a temporary cluster
 	@$(WRITABLE) QUEEN_PROFILE=$(PROFILE) demo/run.sh
 
-test: test-prerequisites ## run all tests but the long and random ones, see tests/README.md
-	@$(WRITABLE) scripts/test.sh
+test: prerequisites ## run the unit tests and the main layers, see tests/README.md
+	@$(WRITABLE) scripts/test.sh short
 
-test-long: test-prerequisites assert-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
-	@scripts/prerequisites.sh patroni
-	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh
+test-all: test-prerequisites ## run all tests but the long ones; installs a browser and four servers
+	@$(WRITABLE) scripts/test.sh all
+
+# What test-all adds to test.
+test-rest: test-prerequisites
+	@$(WRITABLE) scripts/test.sh rest
+
+t: prerequisites ## run the tests of the layer L that have F in their name, N times: make t L=semantics F=pause
+	@$(WRITABLE) scripts/test-one.sh "$$L" "$$F" "$$N"
+
+test-long: long-prerequisites ## run all tests on a release build, also on a PostgreSQL with assertions
+	QUEEN_LONG=1 QUEEN_ASSERTIONS=also QUEEN_TEST_PROFILE=$${QUEEN_TEST_PROFILE:-release} scripts/test.sh all
 	target/python/bin/python tests/databases/move.py
 	SOAK_MINUTES=9 SOAK_RATE=500 benches/week/soak.sh
 	@$(MAKE) test-install
@@ -103,10 +114,17 @@ sidecar/console/node_modules/.package-lock.json: sidecar/console/package-lock.js
 
 # Installs the package for jobs in Python, and the programs that check and test it, into a virtual environment.
 python-packages: target/python/bin/pytest
-target/python/bin/pytest: clients/python/pyproject.toml
+target/python/bin/pytest: clients/python/pyproject.toml $(PYTHON_LOCK)
 	@scripts/prerequisites.sh python
 	python3 -m venv --clear target/python
-	target/python/bin/pip install -q --disable-pip-version-check --editable 'clients/python[test]'
+	$(PIP_INSTALL) hatchling editables
+	$(PIP_INSTALL) --no-build-isolation --editable 'clients/python[test]'
+
+python-lock: ## lock the newest Python packages that the tests allow
+	sed -i '/^#/!d' $(PYTHON_LOCK)
+	@$(MAKE) python-packages
+	target/python/bin/pip freeze --exclude-editable >>$(PYTHON_LOCK)
+	touch target/python/bin/pytest
 
 # Installs the packages that check and test the package for jobs in TypeScript, and compiles it and its tests.
 typescript-packages: clients/typescript/node_modules/.package-lock.json clients/typescript/test/commonjs/node_modules/.package-lock.json
@@ -147,6 +165,10 @@ prerequisites:
 test-prerequisites:
 	@scripts/prerequisites.sh python chromium node pgbouncer plproxy promtool nginx dpkg-dev
 	@$(MAKE) --silent console-packages python-packages typescript-packages import-packages
+
+long-prerequisites: test-prerequisites assert-prerequisites
+	@scripts/prerequisites.sh patroni
+	@scripts/conda.sh target/oauth2-proxy oauth2-proxy=7.15.1
 
 assert-prerequisites:
 	@scripts/prerequisites.sh python bzip2

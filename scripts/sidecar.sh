@@ -3,10 +3,19 @@
 
 profile=${QUEEN_PROFILE:-release}
 
-build_sidecar() { (cd "$root" && "${CARGO:-cargo}" build --profile "$profile" -p queen-sidecar); }
+# Beside an extension with the profile `quick`, the sidecar is that of the tests, which then need not compile it again.
+sidecar_profile=${profile/#quick/dev}
+
+build_sidecar() (
+    cd "$root"
+    if [ "$sidecar_profile" != dev ]; then exec "${CARGO:-cargo}" build --profile "$sidecar_profile" -p queen-sidecar; fi
+    source scripts/test-layers.sh
+    # Dependencies get the features that they have in the tests only if a test program is built. This is the smallest.
+    build_layers fuzz_smoke
+)
 
 # sidecar_program: prints the path of the program that build_sidecar makes.
-sidecar_program() { printf '%s\n' "${CARGO_TARGET_DIR:-$root/target}/${profile/#dev/debug}/queen"; }
+sidecar_program() { printf '%s\n' "${CARGO_TARGET_DIR:-$root/target}/${sidecar_profile/#dev/debug}/queen"; }
 
 # sidecar_pid FOLDER: prints the process id of the running sidecar, or nothing.
 sidecar_pid() {

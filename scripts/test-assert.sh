@@ -93,7 +93,7 @@ fi
 
 source scripts/steps.sh
 required_step "with assertions: install the extension" install_into "$server" "$pg_config"
-step "with assertions: build the sidecar" "$cargo" build "${packages[@]}" --bin queen "${layers[@]/#/--test=}"
+step "with assertions: build the sidecar" build_layers "${layers[@]}"
 for layer in "${layers[@]}"; do
     step "with assertions: layer $layer" run_layer "$server" "$layer"
 done

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034 # the scripts that source this file use its variables
-# How the tests are built and run, for test.sh, test-assert.sh and test-versions.sh. Source it in the workspace's folder.
+# How the tests are built and run, for the scripts test*.sh. Source it in the workspace's folder.
 # PG_CONFIG            selects the PostgreSQL
 # QUEEN_TEST_PROFILE   build profile of the extension (default: quick)
 # QUEEN_LONG=1         includes the long and random tests
@@ -23,27 +23,30 @@ assertion_layers=(sql semantics races model durability twin)
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
 
-# test_targets layers|others
-# Prints the test programs of tests/Cargo.toml, or those of the other packages.
-test_targets() {
-    "$cargo" metadata --no-deps --format-version 1 | python3 -c '
-import json, sys
-for package in json.load(sys.stdin)["packages"]:
-    if (package["name"] == "queen-tests") == (sys.argv[1] == "layers"):
-        for target in package["targets"]:
-            if target["kind"] == ["test"]:
-                print(target["name"])
-' "$1"
+mapfile -t all_layers < <(sed -n '/^\[\[test]]/ { n; s/name = "\(.*\)"/\1/p; }' tests/Cargo.toml)
+# The layers of `make test`. They need no program but PostgreSQL's.
+short_layers=(sql semantics races twin security dead_letters)
+# Cargo's options for the test programs of the other packages.
+mapfile -t crate_tests < <(basename -s .rs crates/*/tests/*.rs | sed 's/^/--test=/')
+
+# is_among WORD WORD...
+is_among() {
+    local word
+    for word in "${@:2}"; do if [ "$word" = "$1" ]; then return; fi; done
+    return 1
 }
 
-# run_layer SERVER_PG_CONFIG LAYER
+# build_layers TEST_PROGRAM...: also builds the sidecar.
+build_layers() { "$cargo" build "${packages[@]}" --bin queen "${@/#/--test=}"; }
+
+# run_layer SERVER_PG_CONFIG LAYER [ARGUMENT_OF_THE_TEST_PROGRAM...]
 # QUEEN_TEST_FILTER selects tests by a part of their name.
 run_layer() {
-    local options=() environment=("PGRX_PG_CONFIG_PATH=$1")
+    local options=("${@:3}") environment=("PGRX_PG_CONFIG_PATH=$1")
     case $2 in
-    performance) options+=(--test-threads=1) ;;
+    performance) options+=(--test-threads=1) environment+=(QUEEN_CLUSTER_GB=16) ;;
     # Most of these tests wait for a process or a timeout.
-    durability | failover | http) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
+    durability | failover | http | libraries) options+=("--test-threads=${RUST_TEST_THREADS:-$(($(nproc) > 4 ? $(nproc) : 4))}") ;;
     esac
     if [ "${QUEEN_LONG:-}" != 1 ]; then
         case $2 in

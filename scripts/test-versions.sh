@@ -56,7 +56,7 @@ install_server() {
 
 source scripts/steps.sh
 layers=(sql semantics upgrade)
-step "build the sidecar and the tests" "$cargo" build "${packages[@]}" --bin queen "${layers[@]/#/--test=}"
+step "build the sidecar and the tests" build_layers "${layers[@]}"
 for major in "${majors[@]}"; do
     failed_before=$failed_steps
     step "PostgreSQL $major: install it and the extension" install_server "$major"

@@ -1,5 +1,8 @@
 #!/bin/bash
-# Installs the extension, and runs the unit tests and every layer of tests/Cargo.toml. `make test` installs what it needs.
+# Installs the extension, runs tests, and ends with their counts. Its output stays in target/test-PART.log.
+#   test.sh short    the unit tests, the extension's main layers and the sidecar's main routes
+#   test.sh rest     all others, which need `make test-prerequisites`
+#   test.sh all      both
 # QUEEN_ASSERTIONS=instead   runs the layers of test-assert.sh only on PostgreSQL with assertions
 # QUEEN_ASSERTIONS=also      runs them on both servers
 # test-layers.sh lists more variables.
@@ -7,36 +10,97 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/test-layers.sh
 
-assertions=${QUEEN_ASSERTIONS:-no}
-case $assertions in
-no | instead | also) ;;
-*)
+part=${1:-} assertions=${QUEEN_ASSERTIONS:-no}
+if ! is_among "$part" short rest all; then
+    echo "usage: $0 short|rest|all" >&2
+    exit 2
+fi
+if ! is_among "$assertions" no instead also; then
     echo "QUEEN_ASSERTIONS is \"$assertions\", but must be no, instead or also" >&2
     exit 2
-    ;;
-esac
-layers=$(test_targets layers)
-other_tests=$(test_targets others)
-source scripts/steps.sh
-
-required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
-step "build the sidecar and the tests" "$cargo" build "${packages[@]}" --all-targets --keep-going
-step "unit tests of the console" npm --prefix sidecar/console test
-step "monitoring and packages" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio tests/monitoring tests/packages
-unit_tests=(--lib --bins)
-for name in $other_tests; do unit_tests+=(--test "$name"); done
-step "unit tests" "$cargo" test --no-fail-fast "${packages[@]}" "${unit_tests[@]}"
-step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
-for layer in $layers; do
-    if [[ $assertions == instead && " ${assertion_layers[*]} " == *" $layer "* ]]; then continue; fi
-    step "layer $layer" run_layer "$pg_config" "$layer"
-done
-if [ -z "${QUEEN_TEST_FILTER:-}" ]; then
-    step "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
-    step "layer semantics, unusual defaults" run_with_unusual_defaults "$pg_config" semantics \
-        dlq_failures:: help:: history:: sidecar_queries:: status:: timers:: --skip ::ordered
-    step "layer http, unusual defaults" run_with_unusual_defaults "$pg_config" http \
-        dead_letters:: messages:: timers::
 fi
-if [ "$assertions" != no ]; then nested_steps scripts/test-assert.sh; fi
-finish_steps
+
+main_routes=(push:: pop:: ack:: dead_letters::)
+# The one unit test that needs a further program.
+debian_package=a_debian_package_has_its_licences
+# Each of these uses one core at most, and measures no time, so they run beside the others.
+side_layers=(console performance)
+other_layers=()
+for layer in "${all_layers[@]}"; do
+    if ! is_among "$layer" "${short_layers[@]}" "${side_layers[@]}" http; then other_layers+=("$layer"); fi
+done
+
+run_layers() {
+    local layer asserted=()
+    for layer in "$@"; do
+        if [ "$assertions" != no ] && is_among "$layer" "${assertion_layers[@]}"; then asserted+=("$layer"); fi
+    done
+    if [ ${#asserted[@]} != 0 ]; then nested_steps scripts/test-assert.sh "${asserted[@]}"; fi
+    for layer in "$@"; do
+        if [ "$assertions" = instead ] && is_among "$layer" "${asserted[@]}"; then continue; fi
+        step "layer $layer" run_layer "$pg_config" "$layer"
+    done
+}
+
+run_short() {
+    required_step "build the sidecar and the main tests" build_layers "${short_layers[@]}" http
+    step "unit tests" "$cargo" test --no-fail-fast "${packages[@]}" --lib --bins -- --skip $debian_package
+    run_layers "${short_layers[@]}"
+    # Rust's harness would unite two filters.
+    if [ -n "${QUEEN_TEST_FILTER:-}" ]; then return; fi
+    step "layer http, main routes" run_layer "$pg_config" http "${main_routes[@]}"
+}
+
+run_rest() {
+    local side_job
+    step "build the other tests" "$cargo" build "${packages[@]}" --bins --tests --keep-going
+    (
+        # shellcheck disable=SC2030 # the job counts its own failures
+        failed_steps=0
+        run_layers "${side_layers[@]}"
+        exit $failed_steps
+    ) >target/test-side.log 2>&1 &
+    side_job=$!
+    step "unit tests of the console" npm --prefix sidecar/console test
+    step "monitoring and packages" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio tests/monitoring tests/packages
+    step "Debian's package" "$cargo" test "${packages[@]}" --bins $debian_package
+    step "tests of the crates" "$cargo" test --no-fail-fast "${packages[@]}" "${crate_tests[@]}"
+    step "examples in Rust's documentation" "$cargo" test --no-fail-fast "${packages[@]}" --doc
+    run_layers "${other_layers[@]}"
+    if [ -n "${QUEEN_TEST_FILTER:-}" ]; then
+        run_layers http
+    else
+        step "layer http, other routes" run_layer "$pg_config" http "${main_routes[@]/#/--skip=}"
+        step "layer dead_letters, unusual defaults" run_with_unusual_defaults "$pg_config" dead_letters
+        step "layer semantics, unusual defaults" run_with_unusual_defaults "$pg_config" semantics \
+            dlq_failures:: help:: history:: sidecar_queries:: status:: timers:: --skip ::ordered
+        step "layer http, unusual defaults" run_with_unusual_defaults "$pg_config" http \
+            dead_letters:: messages:: timers::
+    fi
+    nested_steps wait $side_job
+    cat target/test-side.log
+}
+
+run() {
+    source scripts/steps.sh
+    required_step "build and install the extension ($profile)" "$cargo" xtask install "$pg_config" "$profile"
+    if [ "$part" != rest ]; then run_short; fi
+    if [ "$part" != short ]; then run_rest; fi
+    finish_steps
+}
+
+mkdir -p target
+log=target/test-$part.log status=0
+run 2>&1 | tee "$log" || status=1
+if [ $status != 0 ]; then scripts/failed-tests.sh "$log"; fi
+awk '
+    /^=== / { step = substr($0, 5) }
+    /^ +Compiling / && step ~ /layer / { print "FAILED: the step \"" step "\" has compiled " $2 " again"; again = 1 }
+    /^test result: / { passed += $4; failed += $6; ignored += $8 }
+    END { printf "\n%d tests passed, %d failed, %d ignored.\n", passed, failed, ignored; exit again }
+' "$log" || status=1
+if [ "$part" = short ]; then
+    echo "Left out: the layers ${other_layers[*]} ${side_layers[*]};"
+    echo "the other routes, unusual defaults, the crates' own test programs, monitoring and packages. 'make test-all' runs them, too."
+fi
+exit $status

@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm
-      options: --init --shm-size=1g
+      options: --init --shm-size=8g
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v6

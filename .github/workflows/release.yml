@@ -41,7 +41,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
-      - run: make test
+      - run: make test-all
 
   server:
     needs: version
@@ -111,6 +111,7 @@ jobs:
           name: libraries
           path: |
             target/package/*.whl
+            target/package/queen_jobs-*.tar.gz
             target/package/*.tgz
             target/package/*.crate
 

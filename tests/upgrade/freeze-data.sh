@@ -5,13 +5,11 @@
 set -euo pipefail
 frozen=$(realpath "${1:?usage: freeze-data.sh FOLDER}")
 cd "$(dirname "$0")/../.."
-source scripts/test-layers.sh
 source scripts/cluster.sh
 QUEEN_PROFILE=dev source scripts/sidecar.sh
 
 make --silent python-packages
-# With a test among the targets, the dependencies have the features with which `make test` has built them.
-"$cargo" build "${packages[@]}" --bin queen --test upgrade
+build_sidecar
 
 folder=$(server mktemp -d /tmp/queen-freeze-XXXXXX)
 clean_up() {
