@@ -1,7 +1,8 @@
 //! The sidecar still accepts each request that a release has accepted, and its answer has the same keys. The replay is in
 //! `http_replay/`, and `record-http.sh` makes the recordings.
 
-use crate::{frozen, releases, stderr};
+use crate::{UPDATE, database_of, frozen, releases, stderr};
+use queen_tests::releases::grant_singly;
 use queen_tests::{SUPERUSER, shared_cluster, sidecar};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -9,14 +10,18 @@ use std::process::{Child, Command, Stdio};
 /// Its API was not recorded. The examples of its documents have requests.
 const WITHOUT_RECORDING: &str = "0.0.1";
 
+/// The sidecar has the fewest rights that worked with the release: those of its role then, each granted by itself.
 fn start_replay(release: &str) -> Child {
-    let cluster = shared_cluster();
+    let (cluster, database) = (shared_cluster(), database_of(shared_cluster(), release));
+    cluster.psql(&database, &grant_singly("queen_sidecar", &database));
+    cluster.psql(&database, &format!("GRANT SET ON PARAMETER queen.actor TO {database}"));
+    cluster.psql(&database, UPDATE);
     Command::new("python3")
         .arg("-B")
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/http_replay/main.py"))
         .arg("replay")
         .arg(frozen(release, ""))
-        .arg("--program")
+        .args(["--database", &database, "--program"])
         .arg(sidecar::program())
         .arg("--psql")
         .arg(cluster.psql_command(SUPERUSER).get_program())

@@ -25,7 +25,7 @@ LIST = "differences/http.txt"
 
 
 def run(options, operations, requests):
-    with running(options.program, options.psql) as server:
+    with running(options.program, options.psql, options.database) as server:
         return play(server, operations, requests)
 
 
@@ -105,6 +105,7 @@ if __name__ == "__main__":
     parser.add_argument("--program", required=True)
     parser.add_argument("--psql", required=True)
     parser.add_argument("--requests", type=Path)
+    parser.add_argument("--database", help="for replay: a database with the extension, and a login of its name")
     options = parser.parse_args()
     if options.command == "record" and not options.requests:
         parser.error("record needs --requests")

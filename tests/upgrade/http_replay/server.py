@@ -60,14 +60,14 @@ class Server:
 
 
 @contextlib.contextmanager
-def running(program, psql):
-    name = f"replay_{uuid.uuid4().hex}"
+def running(program, psql, database=None):
+    """A given database has the extension, and a login of its own name."""
+    name = database or f"replay_{uuid.uuid4().hex}"
     server = Server(psql, name)
-    server.sql(f"CREATE DATABASE {name}", "postgres")
-    server.sql(
-        f"""CREATE EXTENSION queen; CREATE ROLE {name} LOGIN IN ROLE queen_sidecar;
-            ALTER DATABASE {name} SET queen.encryption_keys = '{ENCRYPTION_KEY}'"""
-    )
+    if not database:
+        server.sql(f"CREATE DATABASE {name}", "postgres")
+        server.sql(f"CREATE EXTENSION queen; CREATE ROLE {name} LOGIN IN ROLE queen_sidecar")
+    server.sql(f"ALTER DATABASE {name} SET queen.encryption_keys = '{ENCRYPTION_KEY}'")
     url = f"host={os.environ['PGHOST']} port={os.environ['PGPORT']} user={name} dbname={name}"
     with tempfile.TemporaryDirectory() as folder:
         log = Path(folder, "log")
