@@ -1587,7 +1587,7 @@ REVOKE ALL ON FUNCTION queen.job_state(text, uuid, text) FROM PUBLIC;
 --   partition  Partition name.
 --   headers    A JSON object.
 -- Result: One row. status is created, changed, unchanged, or superseded while a newer version holds.
--- Errors: Those of schedule.
+-- Errors: Those of schedule, if it creates or changes one. The renewal of an unchanged schedule waits for no other change.
 -- Example: SELECT * FROM queen.keep_schedule('web-1 4711', true, 'reports', 'weekly', '@weekly', '{"job_type": "report"}');
 -- Tables: queen.timer, queen.worker_claim (written); queen.queue, queen.worker_report (read).
 -- Locks: Those of schedule.
@@ -6456,6 +6456,7 @@ REVOKE ALL ON FUNCTION queen.key_problems() FROM PUBLIC;
 --
 -- It works on all queues of the session's tenant, and also merges counters. queen does the same by itself in small
 -- steps (see queen.run_maintenance), so call it only if queen.automatic_maintenance is off, or to do all work at once.
+-- Only those steps remove empty partitions.
 -- Like each automatic round, it also checks the next 1,000 partitions of all tenants for lost delivery hints.
 --
 -- Result: A JSON object with the counts segmentsRemoved, messagesRemoved, orphansRemoved (rows that are no longer

@@ -80,7 +80,8 @@ pub fn keep_schedule(
         Ok(Some(Schedule { next_run_at: missed.unwrap_or(wanted.next_run_at), ..wanted }))
     };
     let name = key.schedule.unwrap_or_default();
-    let (status, next_run_at) = cron::declare_if(tables, push, name, cron, Some(RUNS), may_change)?;
+    let (status, next_run_at) =
+        cron::declare_if(tables, push, name, cron, Some(RUNS), cron::Renewal::IfFree, may_change)?;
     let again_in = match status {
         Status::Superseded => OUTRANKED_LOOK_INTERVAL,
         _ => claims::next_look(Some(next_run_at), clock::now()),

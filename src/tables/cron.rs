@@ -1,7 +1,10 @@
 //! Stores schedules: the rows of the table `timer` that have a cron expression. The key of such a row is a line feed
 //! and the schedule's name, which no client can pass as a timer key.
 
+use crate::pg::advisory_lock::{self, Resource};
+use crate::pg::row::IfLocked;
 use crate::pg::spi::{self, uuid};
+use crate::settings;
 use crate::tables::timer::Timer;
 use pgrx::datum::DatumWithOid;
 use pgrx::spi::SpiHeapTupleData;
@@ -78,9 +81,25 @@ pub fn find(key: Key<'_>) -> Option<Schedule> {
     spi::select("reading a schedule", &statement, &key.values(), read).pop()
 }
 
-/// Like [`find`], but waits for a transaction that is running or changing the schedule.
-pub fn lock(key: Key<'_>) -> Option<Schedule> {
-    let statement = format!("SELECT {COLUMNS} FROM queen.timer WHERE {IS_KEY} FOR UPDATE");
+/// Transactions take turns for all schedules of a tenant, so that they can lock the rows in any order. Those with
+/// `queen.lock_each_schedule` share a turn.
+pub fn take_turn(tenant: u128) {
+    if settings::lock_each_schedule() {
+        advisory_lock::exclude_sharers(Resource::Schedules(tenant));
+    } else {
+        advisory_lock::lock(Resource::Schedules(tenant), IfLocked::Wait);
+    }
+}
+
+pub fn any_of_queue(tenant: u128, queue: &str) -> bool {
+    let statement = "SELECT 1 FROM queen.timer WHERE tenant = $1 AND queue = $2 AND cron IS NOT NULL LIMIT 1";
+    !spi::select("looking for schedules", statement, &[uuid(tenant).into(), queue.into()], |_| Ok(())).is_empty()
+}
+
+/// Like [`find`], and locks the row. A transaction that is running or changing the schedule has locked it.
+pub fn lock(key: Key<'_>, if_locked: IfLocked) -> Option<Schedule> {
+    let skip = if if_locked == IfLocked::Skip { " SKIP LOCKED" } else { "" };
+    let statement = format!("SELECT {COLUMNS} FROM queen.timer WHERE {IS_KEY} FOR UPDATE{skip}");
     spi::query("locking a schedule", &statement, &key.values(), read).pop()
 }
 

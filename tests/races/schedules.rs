@@ -86,3 +86,27 @@ async fn an_extra_run_locks_no_partition_before_the_commit() {
     a.run("SELECT queen.unschedule('q', 'one'); COMMIT").await;
     assert_eq!(a.stored_ids("q").await["Default"].len(), 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_renews_its_schedule_beside_an_open_change_of_another() {
+    let [worker, open, observer] = sessions().await;
+    let keep = "SELECT status FROM queen.keep_schedule('w', false, 'q', 'kept', '0 0 29 2 *', '1')";
+    worker.run(&format!("{keep}; UPDATE queen.timer SET runs_left = 1")).await;
+    open.run(&format!("BEGIN; {}", declare("other"))).await;
+    let (renewal, waits) = worker.start_and_watch(&observer, keep).await;
+    assert!(!waits);
+    assert_eq!(renewal.result().await, [[Some("unchanged".to_owned())]]);
+    assert_eq!(worker.number("SELECT runs_left FROM queen.timer").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_drops_a_queue_and_declares_its_schedule_again_beside_a_change() {
+    let [a, b, observer] = sessions().await;
+    a.run(&declare("one")).await;
+    a.run("BEGIN; SELECT queen.drop_queue('q')").await;
+    let (change, waits) =
+        b.start_and_watch(&observer, "SELECT status FROM queen.schedule('q', 'one', '@daily', '2')").await;
+    assert!(waits);
+    a.run(&format!("{}; COMMIT", declare("one"))).await;
+    assert_eq!(change.result().await, [[Some("changed".to_owned())]]);
+}

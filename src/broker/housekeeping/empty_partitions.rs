@@ -1,7 +1,7 @@
 //! Removes empty partitions, so that they do not pile up in queues with a partition per customer or order. The next push
 //! creates the partition again, with a new id.
 //!
-//! **A removal must change no answer.** So a partition stays while anything knows it by its id, and its queue takes over
+//! **A removal must cost none of the partition's readers a message.** So a partition stays while anything knows it by its id, and its queue takes over
 //! its count of messages.
 
 use crate::broker::position::progress::Readers;
@@ -16,7 +16,8 @@ use std::collections::HashSet;
 
 /// Returns the id of a group for whose sake the partition must stay. Only its cursor says that a group which pops by name
 /// reads the partition. Without that, a new message would count as settled by all once another reader has settled it.
-/// A sole reader can be forgotten, because a message without readers is never settled by all.
+/// A sole reader can be forgotten, because a message without readers is never settled by all. It counts as a reader
+/// again from its next pop that finds the partition.
 pub fn reader_to_remember(readers: &Readers<'_>) -> Option<i64> {
     let by_name = readers.all.iter().find(|reader| !reader.group.registered)?;
     (readers.all.len() > 1).then_some(by_name.group.gid)

@@ -12,7 +12,7 @@ use crate::broker::produce::message::Push;
 use crate::broker::produce::push::push_at_commit;
 use crate::broker::storage::encryption::{self, Opener};
 use crate::error::{ErrorKind, Result, error};
-use crate::pg::advisory_lock::{Guard, Resource, exclude_sharers, lock};
+use crate::pg::advisory_lock::{Guard, Resource};
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
@@ -51,10 +51,19 @@ impl Status {
     }
 }
 
+/// How a declaration that changes nothing but the number of runs gets the row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Renewal {
+    InTurn,
+    /// Without any wait, for a worker: its schedule would run out behind an open change of another one. A row that is
+    /// locked cannot run either, and the worker looks again.
+    IfFree,
+}
+
 /// Creates or changes the schedule that repeats `push`. Returns the time of its next run. Writes and locks nothing if
 /// the stored schedule is as declared.
 pub fn declare(tables: &Tables, push: &Push<'_>, name: &str, cron: &Cron, runs: Option<i32>) -> Result<(Status, i64)> {
-    declare_if(tables, push, name, cron, runs, |_, wanted| Ok(Some(wanted)))
+    declare_if(tables, push, name, cron, runs, Renewal::InTurn, |_, wanted| Ok(Some(wanted)))
 }
 
 /// Like [`declare`], but `may_change` decides what becomes of a stored schedule that differs. With `None`, it stays.
@@ -64,6 +73,7 @@ pub fn declare_if(
     name: &str,
     cron: &Cron,
     runs: Option<i32>,
+    renewal: Renewal,
     may_change: impl Fn(&Schedule, Schedule) -> Result<Option<Schedule>>,
 ) -> Result<(Status, i64)> {
     let key = Key { tenant: push.tenant, queue: &push.queue, name };
@@ -79,6 +89,15 @@ pub fn declare_if(
     // An old snapshot may show a schedule that has ended since. Locking it then raises 40001.
     if stored.as_ref() == Some(&wanted) && !transaction::old_snapshot() {
         return Ok((status, wanted.next_run_at));
+    }
+    if status == Status::Unchanged && renewal == Renewal::IfFree {
+        let Some(locked) = table::lock(key, IfLocked::Skip) else { return Ok((status, wanted.next_run_at)) };
+        if let (Status::Unchanged, renewed) = decide(Some(&locked))? {
+            if renewed != locked {
+                write(key, &renewed, IfExists::Replace);
+            }
+            return Ok((status, renewed.next_run_at));
+        }
     }
     loop {
         let stored = lock_for_change(key);
@@ -96,15 +115,9 @@ pub fn declare_if(
     }
 }
 
-/// Locks the row of a schedule. Transactions take turns for all schedules of the tenant, so that they can declare them in
-/// any order. Those with `queen.lock_each_schedule` share a turn.
 fn lock_for_change(key: Key<'_>) -> Option<Schedule> {
-    if settings::lock_each_schedule() {
-        exclude_sharers(Resource::Schedules(key.tenant));
-    } else {
-        lock(Resource::Schedules(key.tenant), IfLocked::Wait);
-    }
-    table::lock(key)
+    table::take_turn(key.tenant);
+    table::lock(key, IfLocked::Wait)
 }
 
 /// Returns what a declaration makes of the stored schedule.

@@ -12,8 +12,8 @@ use crate::pg::table::Tables;
 use crate::pg::{reserve, spi, transaction};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, partition, rate_window, schedule_run,
-    subscription, timer,
+    cron, dead_letter, discard_request, dlq_event, first_wait, flow, group_offsets, partition, rate_window,
+    schedule_run, subscription, timer,
 };
 use queen_core::options::QueueOptions;
 
@@ -31,6 +31,9 @@ pub fn drop_queue(tenant: u128, name: &str) -> Result<bool> {
 }
 
 fn drop_by_name(tables: &Tables, tenant: u128, name: &str) -> Result<bool> {
+    if cron::any_of_queue(tenant, name) {
+        cron::take_turn(tenant);
+    }
     // To avoid deadlocks, delete the queue's scheduled messages before locking the queue, because a session that moves
     // a due message into the queue takes its locks in the same order.
     let had_flows = flow::cancel(tenant, name, None);
