@@ -23,11 +23,15 @@ assertion_layers=(sql semantics races model durability twin)
 # Every cargo command names the same packages. Another selection has other features, and compiles dependencies again.
 packages=(--workspace --exclude queen --exclude queen-benches --exclude queen-test-macros --features queen-jobs/opentelemetry)
 
-mapfile -t all_layers < <(sed -n '/^\[\[test]]/ { n; s/name = "\(.*\)"/\1/p; }' tests/Cargo.toml)
+# The layers, and cargo's options for the test programs of the other packages.
+all_layers=() crate_tests=()
+while read -r name file; do
+    if [[ $file == "$(pwd -P)"/tests/* ]]; then all_layers+=("$name"); else crate_tests+=("--test=$name"); fi
+done < <("$cargo" metadata --no-deps --format-version 1 | tr '{' '\n' |
+    sed -nE 's/^"kind":\["test"].*"name":"([^"]*)","src_path":"([^"]*)".*/\1 \2/p')
+: "${all_layers[0]:?cargo metadata names no layer}"
 # The layers of `make test`. They need no program but PostgreSQL's.
 short_layers=(sql semantics races twin security dead_letters)
-# Cargo's options for the test programs of the other packages.
-mapfile -t crate_tests < <(basename -s .rs crates/*/tests/*.rs | sed 's/^/--test=/')
 
 # is_among WORD WORD...
 is_among() {

@@ -47,20 +47,24 @@ run_short() {
     step "unit tests" "$cargo" test --no-fail-fast "${packages[@]}" --lib --bins -- --skip $debian_package
     run_layers "${short_layers[@]}"
     # Rust's harness would unite two filters.
-    if [ -n "${QUEEN_TEST_FILTER:-}" ]; then return; fi
-    step "layer http, main routes" run_layer "$pg_config" http "${main_routes[@]}"
+    if [ -n "${QUEEN_TEST_FILTER:-}" ] && [ "$part" = all ]; then return; fi
+    QUEEN_TEST_FILTER='' step "layer http, main routes" run_layer "$pg_config" http "${main_routes[@]}"
 }
 
 run_rest() {
     local side_job
     step "build the other tests" "$cargo" build "${packages[@]}" --bins --tests --keep-going
+    # The job gets a process group, so that all of it ends after Ctrl+C.
+    set -m
     (
         # shellcheck disable=SC2030 # the job counts its own failures
         failed_steps=0
         run_layers "${side_layers[@]}"
         exit $failed_steps
-    ) >target/test-side.log 2>&1 &
+    ) </dev/null >target/test-side.log 2>&1 &
     side_job=$!
+    set +m
+    trap 'kill -- -$side_job 2>/dev/null; exit 130' INT TERM
     step "unit tests of the console" npm --prefix sidecar/console test
     step "monitoring and packages" target/python/bin/pytest -q -p no:cacheprovider -p no:asyncio tests/monitoring tests/packages
     step "Debian's package" "$cargo" test "${packages[@]}" --bins $debian_package
@@ -78,6 +82,7 @@ run_rest() {
             dead_letters:: messages:: timers::
     fi
     nested_steps wait $side_job
+    trap - INT TERM
     cat target/test-side.log
 }
 
@@ -90,15 +95,21 @@ run() {
 }
 
 mkdir -p target
-log=target/test-$part.log status=0
-run 2>&1 | tee "$log" || status=1
+log=target/test-$part.log
+# Before an `||`, the function would ignore `set -e`.
+set +e
+(
+    set -e
+    run
+) 2>&1 | tee "$log"
+status=$?
 if [ $status != 0 ]; then scripts/failed-tests.sh "$log"; fi
 awk '
     /^=== / { step = substr($0, 5) }
     /^ +Compiling / && step ~ /layer / { print "FAILED: the step \"" step "\" has compiled " $2 " again"; again = 1 }
     /^test result: / { passed += $4; failed += $6; ignored += $8 }
     END { printf "\n%d tests passed, %d failed, %d ignored.\n", passed, failed, ignored; exit again }
-' "$log" || status=1
+' <<<"$(<"$log")" | tee -a "$log" || status=1
 if [ "$part" = short ]; then
     echo "Left out: the layers ${other_layers[*]} ${side_layers[*]};"
     echo "the other routes, unusual defaults, the crates' own test programs, monitoring and packages. 'make test-all' runs them, too."
