@@ -7,31 +7,18 @@ mod markdown;
 use eyre::{Context, Result};
 use markdown::Language;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 pub fn freeze(root: &Path, folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
-    let mut pages = vec![root.join("README.md")];
-    find_pages(&root.join("docs"), &mut pages)?;
-    find_pages(&root.join("tests/docs"), &mut pages)?;
-    for page in pages {
+    // Git's list leaves out the pages of installed packages.
+    for page in super::tracked_files(root, &["README.md", "docs/*.md", "tests/docs/*.md"])? {
+        let page = root.join(page);
         let examples =
             examples(&fs::read_to_string(&page).wrap_err_with(|| format!("cannot read {}", page.display()))?);
         if !examples.is_empty() {
             let name = page.strip_prefix(root)?.with_extension("txt").to_string_lossy().replace('/', "-");
             fs::write(folder.join(name), examples)?;
-        }
-    }
-    Ok(())
-}
-
-fn find_pages(folder: &Path, pages: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            find_pages(&path, pages)?;
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            pages.push(path);
         }
     }
     Ok(())

@@ -123,3 +123,11 @@ impl Steps<'_> {
         Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
     }
 }
+
+/// Returns the files in git that match one of the patterns, or all of them.
+fn tracked_files(root: &Path, patterns: &[&str]) -> Result<Vec<String>> {
+    let git = Command::new("git").args(["ls-files", "-z"]).args(patterns).current_dir(root).output();
+    let git = git.wrap_err("cannot run git")?;
+    ensure!(git.status.success(), "`git ls-files` failed");
+    Ok(String::from_utf8(git.stdout)?.split_terminator('\0').map(String::from).collect())
+}

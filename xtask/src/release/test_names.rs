@@ -5,17 +5,14 @@ use eyre::{Context, OptionExt, Result, ensure};
 use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 /// The list in a release's folder, and the reasons in its folder `differences`.
 pub const FILE: &str = "tests.txt";
 
 /// Returns a line for each test of the checkout: its file, a space and its name.
 pub fn list(root: &Path) -> Result<String> {
-    let git = Command::new("git").args(["ls-files", "-z"]).current_dir(root).output().wrap_err("cannot run git")?;
-    ensure!(git.status.success(), "`git ls-files` failed");
     let mut lines = String::new();
-    for file in String::from_utf8(git.stdout)?.split('\0') {
+    for file in &super::tracked_files(root, &[])? {
         // A file that is deleted or binary has no tests.
         let Ok(text) = fs::read_to_string(root.join(file)) else { continue };
         lines.extend(names_in(file, &text).iter().map(|name| format!("{file} {name}\n")));
