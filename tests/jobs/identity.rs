@@ -107,6 +107,8 @@ async fn a_key_that_a_job_of_another_type_has_is_logged() {
     }
     let (db, (mut log, writer)) = (Database::new().await, std::io::pipe().unwrap());
     let subscriber = tracing_subscriber::fmt().with_writer(std::sync::Mutex::new(writer)).finish();
+    // With only one subscriber, `tracing` lets the first thread that reaches a log line decide for all whether it is wanted.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let (now, later) =
         (Options::default().unique("ada"), Options::default().unique("bob").after(Duration::from_secs(3600)));
     let first = enqueue_with(&db.pool, &Task { n: 1 }, now.clone()).await.unwrap();

@@ -61,23 +61,6 @@ async fn a_panic_whose_value_panics_in_its_drop_is_one_panic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_panics_outside_of_its_handler_is_settled() {
-    struct PanicsAtWarnings;
-
-    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for PanicsAtWarnings {
-        fn on_event(&self, event: &tracing::Event<'_>, context: tracing_subscriber::layer::Context<'_, S>) {
-            let is_in_job = context.current_span().id().is_some();
-            assert!(!(is_in_job && *event.metadata().level() <= tracing::Level::WARN), "the log is full");
-        }
-    }
-
-    use tracing_subscriber::layer::SubscriberExt;
-    let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(PanicsAtWarnings));
-    let reason = reason_of(Worker::new().handle(|_: Task| async { Err(JobError::retryable("no")) })).await;
-    assert!(reason.ends_with("panic: the log is full"), "{reason}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_handler_that_panics_when_a_stop_drops_it_is_given_back() {
     let backend = MemoryBackend::new();
     enqueue(&backend, &Task(1)).await.unwrap();

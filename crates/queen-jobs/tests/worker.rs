@@ -273,38 +273,3 @@ async fn panics_outside_of_the_handlers_future_are_failures() {
         assert!(reason.contains("attempt 5: panic: ") && reason.contains(text), "{reason}");
     }
 }
-
-/// Keeps log lines in memory.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_reason_is_logged_as_a_warning_if_there_are_no_copies_of_dead_letters() {
-    async fn fail(_: Greet) -> Result<(), JobError> {
-        Err(JobError::fatal("no such person"))
-    }
-    let log = Log::default();
-    let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_ansi(false).without_time();
-    let _guard = tracing::subscriber::set_default(subscriber.finish());
-    for declare in [true, false] {
-        let h = Harness::start(Worker::new().handle(fail).declare_dead_letter_queues(declare));
-        enqueue(&h.backend, &Greet { name: "Ada".into() }).await.unwrap();
-        h.wait_for("the dead letter", || h.backend.dead_letters("greetings").len() == 1).await;
-    }
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    let lines: Vec<_> = log.lines().map(|line| line.split_whitespace().next().unwrap_or_default()).collect();
-    assert_eq!(lines, ["INFO", "ERROR", "INFO", "WARN"], "{log}");
-    assert!(log.contains("the worker runs greet from the queues greetings"), "{log}");
-    assert!(log.contains("fatal error: no such person") && !log.contains("Ada"), "{log}");
-}

@@ -1,0 +1,83 @@
+//! Tests that have a subscriber of `tracing`.
+
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+use queen_jobs::testing::Harness;
+use queen_jobs::{Job, JobError, Retry, Worker, enqueue};
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// `tracing` caches for the whole process whether a log line is wanted, so another thread could turn a test's lines off.
+static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+#[derive(Serialize, Deserialize)]
+struct Greet {
+    name: String,
+}
+
+impl Job for Greet {
+    const NAME: &'static str = "greet";
+    const QUEUE: &'static str = "greetings";
+
+    fn retry() -> Retry {
+        Retry::fixed(2, Duration::from_secs(1))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_that_panics_outside_of_its_handler_is_settled() {
+    struct PanicsAtWarnings;
+
+    impl<S: tracing::Subscriber> tracing_subscriber::Layer<S> for PanicsAtWarnings {
+        fn on_event(&self, event: &tracing::Event<'_>, context: tracing_subscriber::layer::Context<'_, S>) {
+            let is_in_job = context.current_span().id().is_some();
+            assert!(!(is_in_job && *event.metadata().level() <= tracing::Level::WARN), "the log is full");
+        }
+    }
+
+    use tracing_subscriber::layer::SubscriberExt;
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(PanicsAtWarnings));
+    let h = Harness::start(Worker::new().handle(|_: Greet| async { Err(JobError::retryable("no")) }));
+    enqueue(&h.backend, &Greet { name: "Ada".into() }).await.unwrap();
+    h.wait_for("the dead letter", || !h.backend.dead_letters("greetings").is_empty()).await;
+    let reason = h.backend.dead_letters("greetings").remove(0).1;
+    assert!(reason.ends_with("panic: the log is full"), "{reason}");
+}
+
+/// Keeps log lines in memory.
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl std::io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.lock().unwrap().write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reason_is_logged_as_a_warning_if_there_are_no_copies_of_dead_letters() {
+    async fn fail(_: Greet) -> Result<(), JobError> {
+        Err(JobError::fatal("no such person"))
+    }
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_ansi(false).without_time();
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let _guard = tracing::subscriber::set_default(subscriber.finish());
+    for declare in [true, false] {
+        let h = Harness::start(Worker::new().handle(fail).declare_dead_letter_queues(declare));
+        enqueue(&h.backend, &Greet { name: "Ada".into() }).await.unwrap();
+        h.wait_for("the dead letter", || h.backend.dead_letters("greetings").len() == 1).await;
+    }
+    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let lines: Vec<_> = log.lines().map(|line| line.split_whitespace().next().unwrap_or_default()).collect();
+    assert_eq!(lines, ["INFO", "ERROR", "INFO", "WARN"], "{log}");
+    assert!(log.contains("the worker runs greet from the queues greetings"), "{log}");
+    assert!(log.contains("fatal error: no such person") && !log.contains("Ada"), "{log}");
+}
