@@ -43,7 +43,7 @@ const WIDE: Theme = Theme {
 const NARROW: Theme = Theme { queues: &["a"], partitions: &["Default"], groups: &["g"], calm: 12, ..WIDE };
 
 /// A seed has the theme at its remainder. Adding a theme thus changes all histories.
-pub const THEMES: [Theme; 17] = [
+pub const THEMES: [Theme; 19] = [
     WIDE,
     Theme { name: "ordered", queues: &["a"], options: &[("parallel", &[NONE])], calm: 5, ..WIDE },
     Theme {
@@ -202,6 +202,33 @@ pub const THEMES: [Theme; 17] = [
             "push_to_flow push_to_flow consume pop nack push_to_flow sleep maintain seal_flow fire_timers",
             "seal_flow 1:begin 1:push_to_flow consume cancel_jobs fire_timers 1:commit consume fire_timers",
         ],
+        ..NARROW
+    },
+    Theme {
+        name: "late groups",
+        groups: &[LATE],
+        calm: 12,
+        weights: &[("pop_matching", 60), ("drop_group", 10), ("drop_queue", 6)],
+        phrases: &[
+            "pop_matching drop_queue push_batch pop_matching",
+            "push_batch drop_group 1:begin 1:push_batch pop 1:commit pop",
+        ],
+        ..WIDE
+    },
+    Theme {
+        name: "repeated acks",
+        options: &[("parallel", &[NONE])],
+        weights: &[
+            ("push", 2),
+            ("push_many", 0),
+            ("push_items", 0),
+            ("push_batch", 2),
+            ("push_to_flow", 0),
+            ("push_unique", 60),
+            ("consume", 80),
+            ("repeat_ack", 40),
+        ],
+        phrases: &["push_unique consume push_unique push_unique repeat_ack"],
         ..NARROW
     },
 ];

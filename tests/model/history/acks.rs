@@ -48,7 +48,7 @@ impl History {
     fn random_lease_id(&mut self, ticket: &Ticket, acks: &[Ack]) -> Option<String> {
         let (state, place) = (self.state(), &ticket.place);
         let is_clear = state.exists(place) && {
-            let (position, stored) = (state.position(place), state.partition(place).stored());
+            let (position, stored) = (state.position(place), &state.partition(place).messages);
             position.has_cursor
                 && position.is_parallel == state.is_parallel(place)
                 && acks.iter().all(|ack| stored.iter().filter(|message| message.key == ack.key).count() <= 1)
@@ -186,16 +186,19 @@ impl History {
              "consumerGroup": place.group, "jobResult": offset},
         ]);
         let Some(result) = self.call(&format!("SELECT queen.transaction('{operations}')")) else { return };
-        let arrivals = self.arrivals(vec![push]);
+        let arrivals = self.arrivals_now(vec![push]);
         if result["success"].is_true() {
-            ensure!(self.store(&arrivals)[0].is_some(), "transaction succeeds without storing its message");
+            ensure!(self.store_now(&arrivals, 1)[0].is_some(), "transaction succeeds without storing its message");
             let acks = [Ack { key, status: Status::Completed, error: "", reason: None, delay: None }];
             self.judge_acks(&place, Some(&lease), &acks, &[json!({"success": true})]);
             return self.add_results(&state, &place, &acks, |_| offset.to_string());
         }
         let is_leased = self.leased(&state, &lease).contains(&(place.clone(), offset, Answer::Yes));
         let is_valid = is_leased && offset >= state.partition(&place).start;
-        ensure!(!is_valid || arrivals[0].is_duplicate.is_possible(), "transaction fails without a reason");
+        ensure!(
+            !is_valid || arrivals[arrivals.len() - 1].is_duplicate.is_possible(),
+            "transaction fails without a reason"
+        );
     }
 
     pub(super) fn judge_acks(&mut self, place: &Place, lease: Option<&str>, acks: &[Ack], rows: &[Value]) {
@@ -229,14 +232,15 @@ impl History {
                 outcomes.extend(ordered_acks::outcomes(state, &call));
             }
         }
-        // A push with `unique_until` makes queen forget the settled messages that had its key.
-        let may_be_forgotten = |ack: &Ack, expected: &AckResult| {
-            ["settled", "started"].contains(&&*ack.key)
-                && (expected.noop || expected.error == Some("already committed"))
+        // queen remembers only the last settled message whose unique key was used again, but also beyond retention.
+        let is_open = |ack: &Ack, one: &AckResult, other: &AckResult| {
+            is_unique_key(&ack.key)
+                && (one.noop || one.error == Some("already committed"))
+                && other.error == Some("unresolvable")
         };
         let agrees = |((row, ack), expected): ((&Value, &Ack), &AckResult)| match row.get("error") {
             None => expected.error.is_none(),
-            Some(_) if ack_result(row).error == Some("unresolvable") && may_be_forgotten(ack, expected) => true,
+            Some(_) if is_open(ack, expected, &ack_result(row)) || is_open(ack, &ack_result(row), expected) => true,
             Some(_) => ack_result(row) == *expected,
         };
         let Some(outcome) = outcomes.iter().find(|one| rows.iter().zip(acks).zip(&one.results).all(agrees)) else {
@@ -264,7 +268,10 @@ impl History {
         let mut leased = position.leases().filter(|(offset, _)| offsets.contains(offset));
         let leased = leased.find(|(_, held)| lease.map_or(ack.status == Status::Completed, |id| &*held.id == id));
         let is_valid = leased.map_or(Answer::No, |(offset, lease)| self.is_live(place, offset, lease));
-        let is_settled = offsets.iter().any(|&offset| position.is_settled(offset));
+        let (messages, start) = (&state.partition(place).messages, state.partition(place).start);
+        let is_settled = messages.iter().any(|one| {
+            one.key == ack.key && (position.is_settled(one.offset) || (one.offset < start && is_unique_key(&one.key)))
+        });
         // `queen.transaction` does not report a noop.
         let is_noop = row["noop"].as_bool().unwrap_or(leased.is_none());
         ensure!(!is_noop || is_settled, "lost: an ack reports {} of {place} as settled, which it is not", ack.key);
@@ -292,7 +299,9 @@ impl History {
             return self.write_progress(place, offset, Progress::settled());
         }
         progress.failures.add(ack, options, self.now);
-        progress.attempts -= i64::from(matches!(ack.status, Status::Retry | Status::Release));
+        if matches!(ack.status, Status::Retry | Status::Release) {
+            progress.attempts = progress.attempts.min(options.limit("maxDeliveries").unwrap_or(i64::MAX)) - 1;
+        }
         progress.deferrals += i64::from(ack.status == Status::Retry);
         self.write_progress(place, offset, Progress { lease: None, ..progress });
     }
@@ -336,6 +345,10 @@ impl History {
     }
 }
 
+fn is_unique_key(key: &str) -> bool {
+    ["settled", "started"].contains(&key)
+}
+
 /// Returns the arguments that `ack` and `nack` share.
 fn arguments(ack: &Ack) -> String {
     let delay = literal(ack.delay.map(|delay| format!("{delay} us")));
@@ -350,7 +363,8 @@ fn arguments(ack: &Ack) -> String {
 fn ack_result(row: &Value) -> AckResult {
     let known = |error: &str| ERRORS.into_iter().find(|known| error.starts_with(known)).unwrap_or("another error");
     ensure!(row["success"].is_true() == row["error"].is_null(), "an ack returns {row}");
-    let noop = row["noop"].is_true();
+    // `repeat_ack` judges the noop of a lease that has ended.
+    let noop = row["noop"].is_true() && row["success"].is_true();
     AckResult {
         error: row["error"].as_str().map(known),
         // The documents do not say whether a noop reports that another ack of the call has ended the lease.

@@ -63,6 +63,28 @@ impl History {
         arrivals
     }
 
+    /// Like [`Self::arrivals`] for a call that stores at once. The pending pushes of its partitions come first.
+    pub(super) fn arrivals_now(&self, pushes: Vec<Push>) -> Vec<Arrival> {
+        let mut all = self.session().work.pending.clone();
+        all.retain(|earlier| {
+            pushes.iter().any(|push| (push.queue, push.partition) == (earlier.queue, earlier.partition))
+        });
+        self.arrivals([all, pushes].concat())
+    }
+
+    /// Stores the result of [`Self::arrivals_now`], and returns the messages of the last `count` arrivals.
+    pub(super) fn store_now(&mut self, arrivals: &[Arrival], count: usize) -> Vec<Option<Rc<Message>>> {
+        let mut stored = self.store(arrivals);
+        let own = stored.split_off(stored.len() - count);
+        for (Arrival { push, .. }, stored) in arrivals.iter().zip(stored) {
+            // The original may still be popped, so the commit decides about such a duplicate.
+            if stored.is_some() || push.unique != Some(Unique::Started) {
+                self.work().pending.retain(|pending| pending.number != push.number);
+            }
+        }
+        own
+    }
+
     /// Takes the pending pushes for `PREPARE TRANSACTION`, which stores them before the commit.
     fn arrivals_before_commit(&mut self) -> Vec<Arrival> {
         let pending = std::mem::take(&mut self.work().pending);

@@ -104,11 +104,11 @@ impl History {
     }
 
     fn store_replays(&mut self, pushes: Vec<Push>) {
-        let mut arrivals = self.arrivals(pushes);
-        for arrival in &mut arrivals {
-            (arrival.is_duplicate, arrival.rank) = (Answer::No, Moment::exactly(0));
+        let (count, mut arrivals) = (pushes.len(), self.arrivals_now(pushes));
+        for arrival in arrivals.iter_mut().rev().take(count) {
+            (arrival.is_duplicate, arrival.rank) = (Answer::No, Moment::exactly(i64::MAX));
         }
-        self.store(&arrivals);
+        self.store_now(&arrivals, count);
     }
 
     /// Takes a replay plan from its creation to its end.

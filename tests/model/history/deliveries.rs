@@ -38,6 +38,15 @@ impl History {
             taken.extend(self.read_given_up(&before, &place, &offsets).into_iter().map(|offset| (offset, None)));
             if !taken.is_empty() {
                 self.judge_taken(&before, pop, &place, &taken);
+                let (was_shared, is_batch, offsets, place) =
+                    (rows.len() > 1, pop.batch > 1, offsets.clone(), place.clone());
+                self.change(move |state| {
+                    state.change_position(&place, |position| {
+                        for (_, one) in position.messages.iter_mut().filter(|(offset, _)| offsets.contains(offset)) {
+                            (one.was_shared, one.was_in_batch) = (was_shared, one.was_in_batch || is_batch);
+                        }
+                    })
+                });
             }
             delivered.push((place, offsets));
         }
@@ -131,7 +140,15 @@ impl History {
             );
             self.record_taken(place, offset);
             let Some(row) = row else { continue };
-            let is_undeliverable = is_undeliverable(message, progress.attempts, options, self.now);
+            // A message that was not alone in its last delivery gets one more.
+            let counted = if progress.was_in_batch
+                && (progress.was_shared || progress.attempts <= options.number("maxDeliveries"))
+            {
+                0
+            } else {
+                progress.attempts
+            };
+            let is_undeliverable = is_undeliverable(message, counted, options, self.now);
             ensure!(
                 !is_undeliverable.is_sure(),
                 "limit: offset {offset} of {place} is past its deadline or maxDeliveries"
@@ -274,6 +291,12 @@ impl History {
         let (options, attempts) = (state.options(place.queue), state.position(place).progress(offset).attempts);
         let is_late = is_undeliverable(state.partition(place).message(offset), 0, options, self.now).is_possible();
         let is_exhausted = options.limit("maxDeliveries").is_some_and(|limit| attempts >= limit);
+        let Progress { lease, was_shared, .. } = state.position(place).progress(offset);
+        let has_expired = lease.is_some_and(|lease| lease.is_ordered != state.is_parallel(place));
+        ensure!(
+            is_late || !(has_expired && was_shared),
+            "lost: offset {offset} of {place} is poison without having been alone"
+        );
         let outcomes = [is_late.then_some(Outcome::Expired), is_exhausted.then_some(Outcome::Dead)];
         self.end_as(place, offset, Outcomes::from_iter(outcomes.into_iter().flatten()));
         if state.options(place.queue).keeps_dead_letters() {

@@ -15,7 +15,7 @@ const PARALLEL_LATENESS: i64 = 100 * MILLISECOND;
 
 impl History {
     /// Returns the offsets that a pop at the time `now` must be able to get.
-    fn due_offsets(&self, state: &State, place: &Place, now: Moment) -> Vec<i64> {
+    pub(super) fn due_offsets(&self, state: &State, place: &Place, now: Moment) -> Vec<i64> {
         let (queue, mut position) = (&state.queues[place.queue], state.position(place));
         let is_parallel = state.is_parallel(place);
         let is_visited = self.held_during_call().any(|hold| hold.visits(place));
@@ -116,6 +116,20 @@ impl History {
         partitions: usize,
         rule: &str,
     ) {
+        // A message that may be poison comes alone.
+        let has_suspect = |place: &Place| {
+            let has_delivered = before.position(place).messages.values().any(|one| one.attempts > 0);
+            before.options(place.queue).limit("maxDeliveries").is_some_and(|limit| limit == 1 || has_delivered)
+        };
+        if partitions > 0
+            && pop
+                .queues
+                .iter()
+                .flat_map(|queue| before.places_of_group(queue, pop.group))
+                .any(|place| has_suspect(&place))
+        {
+            return;
+        }
         let after = self.state();
         for (place, offsets) in places.filter(|(place, _)| after.group_at(place).reads_all || pop.partition.is_some()) {
             let (position, partition) = (before.position(place), before.partition(place));

@@ -25,7 +25,7 @@ impl History {
         let time = Some(self.random_time(queue)).filter(|_| self.random.once_in(2));
         let is_new = state.group(queue, group).is_none();
         let is_missing = only.is_some_and(|name| !state.queues[queue].partitions.contains_key(name));
-        if is_missing || (is_new && time != Some(i64::MIN) && self.is_appending()) {
+        if is_missing || (is_new && time.is_some_and(|time| time != i64::MIN) && self.is_appending()) {
             return;
         }
         let target = time.map_or("to_end => true".to_owned(), |time| format!("to_timestamp => {}", timestamp(time)));
@@ -34,6 +34,7 @@ impl History {
         self.hold(Hold::Group(queue, group));
         if is_new {
             let new = self.new_group(time.unwrap_or(self.now.earliest), only.is_none());
+            let new = if time.is_none() { new.after_all_of(&self.state().queues[queue]) } else { new };
             self.change(move |state| _ = state.queue_mut(queue).groups.insert(group, new.clone()));
         }
         let state = self.state();
@@ -92,7 +93,7 @@ impl History {
             self.change(move |state| {
                 state.change_group(queue, id, |group| {
                     group.latest_former_start = group.latest_former_start.max(group.start);
-                    group.start = start;
+                    (group.start, group.old_messages) = (start, None);
                 })
             });
             // An empty pop may count as reading a partition, and then the group stays where it is.
@@ -136,7 +137,7 @@ impl History {
             });
         }
         if !keeps_subscription {
-            self.change(move |state| _ = state.queue_mut(queue).groups.remove(group));
+            self.change(move |state| state.drop_group(queue, group, id));
         }
     }
 }

@@ -9,8 +9,10 @@ use crate::time::{Answer, Moment};
 
 impl History {
     pub(super) fn maintain(&mut self) {
+        let (before, counts) = (self.state(), self.read_unread_counts());
         let Some(result) = self.call("SELECT queen.maintain()") else { return };
         let removed = self.judge_removals(false);
+        self.check_deletions_are_counted(&before, &counts);
         ensure_same!(result["messagesRemoved"].as_i64().unwrap_or(0), removed, "the number of removed messages");
         if self.is_alone() {
             self.check_nothing_old_is_left();
@@ -117,7 +119,7 @@ impl History {
         let had_messages = state.places_of_group(queue, name).iter().any(has_waiting);
         ensure!(had_messages, "the group {name} of {queue} is dropped as idle, although no message has waited for it");
         let id = group.id;
-        self.change(move |state| state.queue_mut(queue).groups.retain(|_, group| group.id != id));
+        self.change(move |state| state.drop_group(queue, name, id));
     }
 
     fn is_expired(&self, state: &State, queue: Name, partition: Name, message: &Message) -> Answer {
@@ -137,7 +139,11 @@ impl History {
             }
             is_old = is_old.and(Answer::Maybe);
         }
-        let is_completed = state.is_settled_by_all(&places, message.offset);
+        // A result lasts from its own time.
+        let results = places.iter().filter_map(|place| state.ending(place, message)?.result_at);
+        let is_completed = results
+            .map(|at| is_older(at, options.retention("completedRetentionSeconds")))
+            .fold(state.is_settled_by_all(&places, message.offset), Answer::and);
         is_old
             .or(is_completed.and(is_older(stored_at, options.retention("completedRetentionSeconds"))))
             .or(is_older(stored_at, options.duration("maxWaitTimeSeconds")))

@@ -11,6 +11,7 @@ mod flows;
 mod groups;
 mod housekeeping;
 mod job_state;
+mod law;
 mod leases;
 mod outages;
 mod outcomes;
@@ -95,6 +96,8 @@ pub struct History {
     /// The timers that an open transaction held while others fired. They may be late, and be overtaken.
     passed_timers: HashSet<(Name, String)>,
     rates: rates::Rates,
+    /// The step in which each group has first asked for new messages, even if that was rolled back.
+    first_late_pops: HashMap<Name, usize>,
     /// Counts up, for payloads and ids.
     last_number: i64,
     driver: Rc<Driver>,
@@ -138,6 +141,7 @@ impl History {
             passed_timers: HashSet::new(),
             rates: rates::Rates::default(),
             last_number: 0,
+            first_late_pops: HashMap::new(),
             driver,
         }
     }
@@ -146,6 +150,7 @@ impl History {
         self.begin_history(cluster);
         self.make_steps(STEPS);
         self.drain();
+        self.set_clock_back();
     }
 
     fn begin_history(&mut self, cluster: &Cluster) {

@@ -43,9 +43,10 @@ impl History {
         let (open, after) = (before.position(place).unsettled(before.partition(place)), self.state().position(place));
         for ack in acks.iter().filter(|ack| ack.status == Status::Completed) {
             if let Some(message) = open.iter().rfind(|one| one.key == ack.key && after.is_settled(one.offset)) {
-                let result = Some(result(&ack.key));
+                let (result, now) = (Some(result(&ack.key)), self.now);
                 self.change_ending(place, message.offset, move |ending| {
                     ending.result.clone_from(&result);
+                    ending.result_at = Some(now);
                     // The result tells that a conflating group has completed an older message, and not skipped it.
                     if ending.outcomes.remove(&Outcome::Skipped) {
                         ending.outcomes.insert(Outcome::Completed);
@@ -120,7 +121,7 @@ pub fn check_outcomes(connection: &Connection, state: &State) {
         ));
         ensure_same!(rows.len(), stored.len(), "the number of results");
         for (message, row) in stored.iter().zip(&rows) {
-            let Ending { outcomes, result } = state.ending(place, message).unwrap_or_default();
+            let Ending { outcomes, result, .. } = state.ending(place, message).unwrap_or_default();
             let is_true = match outcomes.iter().find(|outcome| row["own"] == outcome.word()) {
                 None => {
                     outcomes.is_empty() && row["own"].is_null() && ["waiting", "running"].contains(&row["state"].text())

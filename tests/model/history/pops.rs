@@ -4,13 +4,13 @@ use super::transactions::Mode;
 use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
-use crate::reference::{Group, Name, QUEUE_MODE, State};
+use crate::reference::{Group, Name, State};
 use crate::themes::{BY_NAME, LATE, NEWEST};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-const COLUMNS: &str =
-    r#"queue, partition, "offset", transaction_id, payload, lease_id, delivery_attempt, failures, deferrals"#;
+const COLUMNS: &str = r#"queue, partition, "offset", transaction_id, coalesce(payload, payload_text::jsonb) AS payload, lease_id,
+    delivery_attempt, failures, deferrals"#;
 
 #[derive(Clone)]
 pub struct Pop {
@@ -52,18 +52,20 @@ impl Pop {
 impl History {
     pub(super) fn random_pop(&mut self) -> Pop {
         let (queue, group, partition) = (self.random_queue(), self.random_group(), self.random_partition());
+        if group == LATE {
+            self.first_late_pops.entry(group).or_insert(self.step);
+        }
         Pop {
             partition: Some(partition).filter(|_| self.random.once_in(5) || group == BY_NAME),
             max_partitions: self.random.below(3),
             lease_seconds: self.random.pick(&[None, None, None, Some(1), Some(3600)]),
             auto_ack: self.random.once_in(8) && group != NEWEST,
-            starts_late: group == LATE && !self.is_appending(),
+            starts_late: group == LATE,
             ..Pop::plain(queue, group, self.random.pick(&[1, 1, 2, 3, 5, 10]))
         }
     }
 
-    /// Returns whether a message is stored but not committed. The documents leave open whether a group that starts now
-    /// gets it.
+    /// Returns whether a message is stored but not committed. A start at a given time may or may not include it.
     pub(super) fn is_appending(&self) -> bool {
         self.sessions.iter().flat_map(|session| &session.work.holds).any(|hold| matches!(hold, Hold::Append(_)))
     }
@@ -85,8 +87,14 @@ impl History {
         }
         let batch = if is_plain { pop.batch.min(3) } else { 1 };
         let (partition, seconds) = (literal(pop.partition), literal(pop.lease_seconds));
-        let query =
-            format!("SELECT {COLUMNS} FROM queen.pop_each('{queue}', '{group}', {batch}, {partition}, {seconds})");
+        let call = match pop.partition.is_none() && self.random.once_in(2) {
+            // Beside an ordered partition, jobs get their own leases without asking.
+            true => {
+                format!("pop_jobs('{queue}', '{group}', {batch}, {seconds}, {})", options.text("parallel") == "all")
+            }
+            false => format!("pop_each('{queue}', '{group}', {batch}, {partition}, {seconds})"),
+        };
+        let query = format!("SELECT {COLUMNS} FROM queen.{call}");
         let Some(rows) = self.call_for_rows(&query) else { return };
         let leases: BTreeSet<&str> = rows.iter().map(|row| row["lease_id"].text()).collect();
         ensure!(leases.len() == rows.len() && rows.len() <= batch, "limit: pop_each returns {rows:?}");
@@ -159,6 +167,9 @@ impl History {
                 self.note_activity(queue, pop.group);
             }
         }
+        if pop.starts_late {
+            self.note_poll(pop.group, option, value);
+        }
         self.judge_pop(&pop, &rows);
     }
 
@@ -219,7 +230,7 @@ impl History {
         if !self.session().connection.read(&query).is_true() {
             return false;
         }
-        let start = if pop.starts_late && name != QUEUE_MODE { self.now.earliest } else { i64::MIN };
+
         // A group that a seek of one partition has created begins to conflate now, unless a cancel has made it parallel.
         let is_old = self.state().group(queue, name).is_some();
         let conflates =
@@ -229,7 +240,11 @@ impl History {
             !conflates || !self.state().group(queue, name).is_some_and(is_parallel),
             "order: {name} of {queue} conflates, although it has read in parallel"
         );
-        let new = self.new_group(start, reads_all);
+        let new = if pop.starts_late && !is_old {
+            self.late_group(queue, name, reads_all)
+        } else {
+            self.new_group(i64::MIN, reads_all)
+        };
         let subscribe = move |state: &mut State| {
             let group = state.queue_mut(queue).groups.entry(name).or_insert_with(|| new.clone());
             group.reads_all |= reads_all;
@@ -250,6 +265,7 @@ impl History {
             start,
             reads_all,
             conflates: false,
+            old_messages: None,
             is_paused: false,
             may_be_paused: false,
             active_at: self.now.earliest,

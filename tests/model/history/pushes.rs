@@ -120,13 +120,13 @@ impl History {
         let items = Value::from_iter(pushes.iter().map(|push| self.item(push)));
         if self.random.once_in(6) {
             if self.call(&format!("SELECT queen.push_batch_json('{items}') IS NOT NULL")).is_some() {
-                self.store(&self.arrivals(pushes));
+                self.store_now(&self.arrivals_now(pushes.clone()), pushes.len());
             }
             return;
         }
         let query = format!(r#"SELECT status, message_id, "offset" FROM queen.push_batch('{items}') ORDER BY index"#);
         let Some(rows) = self.call_for_rows(&query) else { return };
-        let stored = self.store(&self.arrivals(pushes.clone()));
+        let stored = self.store_now(&self.arrivals_now(pushes.clone()), pushes.len());
         let state = self.state();
         for ((push, row), stored) in pushes.iter().zip(&rows).zip(stored) {
             ensure_same!(

@@ -33,9 +33,16 @@ impl History {
         self.hold(Hold::Queue(queue));
         self.change(move |state| {
             let (partitions, groups) = (BTreeMap::new(), BTreeMap::new());
-            state
-                .queues
-                .insert(queue, Queue { options: options.clone(), longest_delay: options.delay(), partitions, groups });
+            state.queues.insert(
+                queue,
+                Queue {
+                    options: options.clone(),
+                    longest_delay: options.delay(),
+                    partitions,
+                    groups,
+                    dropped_groups: Default::default(),
+                },
+            );
             state.timers.retain(|key, _| !timers.contains(key));
             state.schedules.retain(|key, _| !schedules.contains(key));
             state.dead_letters.retain(|_, dead_letter| dead_letter.queue != queue);

@@ -30,6 +30,7 @@ const STEPS: &[Step] = &[
         history.sleep_for(1150);
         history.start_watcher();
     }),
+    ("clock_forward", 2, AnyMode, History::set_clock_forward),
     ("push", 30, AnyMode, History::push),
     ("push_unique", 15, AnyMode, History::push_unique),
     ("push_many", 20, AnyMode, History::push_many),
@@ -52,6 +53,7 @@ const STEPS: &[Step] = &[
     ("next", 10, Autocommit, History::next),
     ("wait", 6, Autocommit, History::wait),
     ("ack", 30, AnyMode, History::ack),
+    ("repeat_ack", 8, AnyMode, History::repeat_ack),
     ("ack_batch", 35, AnyMode, History::ack_batch),
     ("nack", 35, AnyMode, History::nack),
     ("transaction", 6, FreshSnapshots, History::ack_and_push),

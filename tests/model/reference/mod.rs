@@ -40,8 +40,18 @@ pub struct State {
     pub flows: BTreeMap<i64, Flow>,
     /// The pops that count towards a rate limit.
     pub counted_pops: Vec<crate::history::CountedPop>,
+    pub polls: Vec<Poll>,
     /// Whether the database behaves like release 0.0.1.
     pub is_compatible: bool,
+}
+
+/// A pop of new messages from the queues whose option has this value.
+#[derive(Clone)]
+pub struct Poll {
+    pub group: Name,
+    pub option: &'static str,
+    pub value: &'static str,
+    pub at: i64,
 }
 
 #[derive(Clone)]
@@ -51,6 +61,8 @@ pub struct Queue {
     pub longest_delay: i64,
     pub partitions: BTreeMap<Name, Partition>,
     pub groups: BTreeMap<Name, Group>,
+    /// These start anew here, whatever they have polled.
+    pub dropped_groups: BTreeSet<Name>,
 }
 
 #[derive(Clone, Default)]
@@ -83,6 +95,8 @@ pub struct Group {
     pub id: i64,
     /// In partitions without a position, the group starts with the messages stored at or after this time.
     pub start: i64,
+    /// If it has subscribed to new messages: the last offset that was committed then, by partition id.
+    pub old_messages: Option<BTreeMap<Rc<str>, i64>>,
     /// Whether it reads all partitions, and not only those that its pops have named.
     pub reads_all: bool,
     pub conflates: bool,
@@ -142,6 +156,14 @@ pub struct Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{} for {}", self.queue, self.partition, self.group)
+    }
+}
+
+impl Group {
+    /// Returns the group as one that gets every message which the queue does not have yet.
+    pub fn after_all_of(self, queue: &Queue) -> Self {
+        let ends = queue.partitions.values().map(|partition| (partition.id.clone(), partition.last_offset()));
+        Self { old_messages: Some(ends.collect()), ..self }
     }
 }
 
@@ -228,7 +250,8 @@ impl State {
 
     pub fn position(&self, place: &Place) -> Position {
         let group = self.group_at(place);
-        let initial = || Position::after(self.partition(place).offset_before(group.start));
+        let last_old = group.old_messages.as_ref().map_or(i64::MAX, |old| *old.get(&place.partition_id).unwrap_or(&-1));
+        let initial = || Position::after(self.partition(place).offset_before(group.start).min(last_old));
         group.positions.get(&place.partition_id).cloned().unwrap_or_else(initial)
     }
 
@@ -250,6 +273,12 @@ impl State {
 
     pub fn queue_mut(&mut self, queue: Name) -> &mut Queue {
         self.queues.get_mut(queue).expect("a dropped queue is created again at once")
+    }
+
+    pub fn drop_group(&mut self, queue: Name, name: Name, id: i64) {
+        self.polls.retain(|poll| poll.group != name);
+        self.queue_mut(queue).dropped_groups.insert(name);
+        self.queue_mut(queue).groups.retain(|_, group| group.id != id);
     }
 
     /// Changes the group, unless it was dropped.

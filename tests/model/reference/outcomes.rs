@@ -2,6 +2,7 @@
 
 use super::duplicates::Push;
 use super::{Message, Name, Place, State};
+use crate::time::Moment;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,7 @@ pub struct Ending {
     pub outcomes: Outcomes,
     /// The text that the consumer has sent, which may be no JSON.
     pub result: Option<String>,
+    pub result_at: Option<Moment>,
 }
 
 #[derive(Clone, Default)]
@@ -82,7 +84,7 @@ impl State {
         self.position(place).is_settled(message.offset).then_some(())?;
         let group = self.group_at(place);
         let known = group.endings.get(&(place.partition_id.clone(), message.offset)).cloned();
-        let mut ending = known.unwrap_or(Ending { outcomes: [Outcome::Skipped].into(), result: None });
+        let mut ending = known.unwrap_or(Ending { outcomes: [Outcome::Skipped].into(), ..Ending::default() });
         // Neither a group's start nor a completion leaves a trace, so queen cannot always tell them apart.
         let is_unclear = message.stored_at < group.start.max(group.latest_former_start) || group.conflates;
         if is_unclear && ending.outcomes.first() <= Some(&Outcome::Completed) {
