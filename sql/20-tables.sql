@@ -6,6 +6,7 @@
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< start_offset       where it starts in a partition whose times do not tell
 --                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< outcome            how the messages have ended that it has not completed
 --                    ├────< job_value          results and progress
@@ -13,6 +14,7 @@
 --                    ├────< rate_window        its recent pops, for rateLimit
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
 --   first_wait                                 since when consumers wait for a group that does not exist yet
+--   first_poll                                 since when a group reads a namespace or a task
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
@@ -127,7 +129,7 @@ ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
 ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
 
 -- When a consumer first waited for a group that does not exist yet: the oldest row of the group. The newest
--- says when one last did, to the hour.
+-- says when one last did, to the hour. A row at -infinity says that the queue did not exist either.
 CREATE TABLE queen.first_wait (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -137,6 +139,31 @@ CREATE TABLE queen.first_wait (
 CREATE INDEX first_wait_group_idx ON queen.first_wait (tenant, queue, consumer_group);
 ALTER TABLE queen.first_wait SET (vacuum_truncate = off);
 ALTER TABLE queen.first_wait REPLICA IDENTITY FULL;
+
+-- Where a group with the mode new starts in a partition at the latest, because a message that is dated before start_at has
+-- committed after it. The lowest offset is valid.
+CREATE TABLE queen.start_offset (
+    gid          bigint NOT NULL,
+    pid          bigint NOT NULL,
+    after_offset bigint NOT NULL
+) USING heap;
+CREATE INDEX start_offset_idx ON queen.start_offset (gid, pid, after_offset);
+ALTER TABLE queen.start_offset SET (vacuum_truncate = off);
+ALTER TABLE queen.start_offset REPLICA IDENTITY FULL;
+
+-- When a group first popped by namespace or task. It starts there in the queues that it finds later.
+CREATE TABLE queen.first_poll (
+    tenant         uuid NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    dropped_qid    bigint NOT NULL,        -- if not 0, the row only says that the group was dropped in this queue
+    namespace      text COLLATE "C",
+    task           text COLLATE "C",
+    at             timestamptz NOT NULL,
+    newest_qid     bigint NOT NULL         -- queues with a higher id did not exist yet
+) USING heap;
+CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, dropped_qid);
+ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
+ALTER TABLE queen.first_poll REPLICA IDENTITY FULL;
 
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
@@ -826,7 +853,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -96,8 +96,11 @@ SELECT g.qid,
                    WHEN g.passed IS NOT NULL THEN g.passed
                    -- The group has no cursor yet, so it starts where its subscription says.
                    WHEN g.created_at > g.start_at THEN -1
-                   WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
-                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at)
+                   ELSE least(CASE WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
+                                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at) END,
+                              (SELECT min(o.after_offset) FROM queen.start_offset o
+                                WHERE o.gid = g.gid AND o.pid = g.pid
+                                  AND (SELECT s.mode FROM queen.subscription s WHERE s.gid = o.gid) = 'new'))
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
   -- Received messages of a parallel partition that are not settled.

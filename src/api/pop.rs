@@ -8,6 +8,7 @@ use crate::broker::consume::read::POP_BYTES;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
 use crate::pg::function_call::{Call, Rows};
@@ -235,6 +236,11 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
     if let Some(from) = from {
         if from.trim().eq_ignore_ascii_case("now") {
             return Ok(Start::New);
+        }
+        // The sidecar says so how long a request for new messages has waited there.
+        if let Some(micros) = from.strip_prefix("now - ").and_then(|rest| rest.strip_suffix(" us")?.parse::<u64>().ok())
+        {
+            return Ok(Start::NewSince(clock::now().saturating_sub_unsigned(micros).max(0)));
         }
         let (time, warning) = super::times::read_quietly(from, "subscription_from")?;
         if let Some(warning) = warning {

@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 22],
+    slots: [OnceCell<RefCell<Table>>; 24],
 }
 
 macro_rules! tables {
@@ -389,7 +389,9 @@ impl Tables {
     /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
     /// other sessions wait for it to store their messages along with its own. Returns `false` if a trigger could.
     pub fn lock_for_append(&self) -> bool {
-        for written in [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate()] {
+        for written in
+            [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate(), self.start_offset()]
+        {
             let table = written.borrow();
             // SAFETY: the table is open.
             if unsafe { has_row_triggers(table.rel) } {
@@ -434,5 +436,7 @@ impl Tables {
         19 outcome;
         20 job_value;
         21 watched_job;
+        22 start_offset;
+        23 first_poll;
     }
 }

@@ -23,8 +23,21 @@ fn of_group(tables: &Tables, tenant: u128, queue: &str, group: &str, visibility:
     rows
 }
 
-pub fn find(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<i64> {
-    of_group(tables, tenant, queue, group, Visibility::IncludingUncommitted).first().map(|&(at, _)| at)
+/// The time of the row which says that the queue did not exist.
+const BEFORE_QUEUE: i64 = i64::MIN;
+
+/// Since when a group has asked for the messages of a queue.
+#[derive(Clone, Copy)]
+pub struct Since {
+    pub at: i64,
+    /// Whether the queue was committed later, so that all its messages are newer, whatever their time.
+    pub precedes_queue: bool,
+}
+
+pub fn find(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Option<Since> {
+    let rows = of_group(tables, tenant, queue, group, Visibility::IncludingUncommitted);
+    let &(at, _) = rows.iter().find(|&&(at, _)| at != BEFORE_QUEUE)?;
+    Some(Since { at, precedes_queue: rows[0].0 == BEFORE_QUEUE })
 }
 
 /// Returns each group that has waited for the queue, with the latest time at which it may have done so.
@@ -46,14 +59,19 @@ pub fn other_group(tables: &Tables, tenant: u128, queue: &str, group: &str) -> O
     waits.find(|(name, last)| name != group && *last > since).map(|(name, _)| name)
 }
 
-/// Records a wait at the time `at`.
-pub fn note(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64) {
+/// Records a wait at the time `at`. For the first one, it records what `first` returns instead.
+pub fn note(tables: &Tables, tenant: u128, queue: &str, group: &str, at: i64, first: impl FnOnce() -> Since) {
     let rows = |visibility| of_group(tables, tenant, queue, group, visibility);
-    if rows(Visibility::IncludingUncommitted).last().is_some_and(|&(last, _)| at - last < MAX_LAG) {
-        return;
+    let Since { at, precedes_queue } = match rows(Visibility::IncludingUncommitted).last() {
+        Some(&(last, _)) if at.saturating_sub(last) < MAX_LAG => return,
+        Some(_) => Since { at, precedes_queue: false },
+        None => first(),
+    };
+    let (mut committed, table) = (rows(Visibility::CommittedNow), tables.first_wait().borrow());
+    committed.retain(|&(time, _)| time != BEFORE_QUEUE);
+    for at in [at].into_iter().chain(precedes_queue.then_some(BEFORE_QUEUE)) {
+        table.insert(&[Value::Uuid(tenant), Value::Text(queue), Value::Text(group), Value::Time(at)]);
     }
-    let (committed, table) = (rows(Visibility::CommittedNow), tables.first_wait().borrow());
-    table.insert(&[Value::Uuid(tenant), Value::Text(queue), Value::Text(group), Value::Time(at)]);
     let later = committed.iter().filter(|(time, _)| *time > committed[0].0);
     later.for_each(|&(_, tid)| _ = table.delete_unless_locked(tid));
 }

@@ -22,7 +22,7 @@ pub struct End {
     pub open_from: Option<i64>,
 }
 
-/// The caller has the partition's turn or row lock. Each append moves `open_from` on, so the next one reads few rows.
+/// It stays the end only if the caller has the partition's turn or row lock. Each append moves `open_from` on, so the next one reads few rows.
 pub fn end(tables: &Tables, pid: i64) -> End {
     let Some((last, is_open)) = segment::last(tables, pid, Visibility::IncludingUncommitted) else {
         let tail = Tail::without_messages(tables, pid);
@@ -160,4 +160,11 @@ pub fn open_with_key(tables: &Tables, pid: i64, hash: u64) -> Option<InProgress>
         }
     }
     None
+}
+
+/// Returns the time of the first segment behind `offset`, committed or not.
+pub fn time_after(tables: &Tables, pid: i64, offset: i64) -> Option<i64> {
+    let segments = segment::open(tables);
+    let mut scan = segments.scan(pid, offset + 1, i64::MAX, Visibility::IncludingUncommitted);
+    scan.forward().map(|row| segments.head(&row).created_at)
 }

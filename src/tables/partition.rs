@@ -83,13 +83,22 @@ pub fn all(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
 /// Returns the queue's partitions that were created after the partition `pid`, in order of creation. The iterator reads
 /// the partitions lazily, in batches.
 pub fn all_after(tables: &Tables, qid: i64, pid: i64) -> impl Iterator<Item = Partition> {
-    let mut next = Some(pid);
+    in_pages(tables, qid, pid, Visibility::CommittedNow)
+}
+
+/// Like [`all`], with those that other transactions are creating.
+pub fn all_with_uncommitted(tables: &Tables, qid: i64) -> impl Iterator<Item = Partition> {
+    in_pages(tables, qid, 0, Visibility::IncludingUncommitted)
+}
+
+fn in_pages(tables: &Tables, qid: i64, after: i64, visibility: Visibility) -> impl Iterator<Item = Partition> {
+    let mut next = Some(after);
     let pages = std::iter::from_fn(move || {
-        let page = after(tables, qid, next?, PAGE);
-        next = page.last().filter(|_| page.len() == PAGE).map(|last| last.pid);
+        let page = page(tables, qid, next?, PAGE, visibility);
+        next = page.last().filter(|_| page.len() == PAGE).map(|(last, _)| last.pid);
         Some(page)
     });
-    pages.flatten()
+    pages.flatten().map(|(partition, _)| partition)
 }
 
 /// Returns at most `limit` partitions of a queue in order of name, starting past the name given in `after`.

@@ -254,3 +254,14 @@ pub fn of_tenant(tables: &Tables, tenant: u128) -> Result<Vec<Queue>> {
     }
     Ok(found)
 }
+
+/// Returns the lowest id among the queues that other transactions are creating.
+pub fn first_uncommitted(tables: &Tables, tenant: u128) -> Option<i64> {
+    let table = tables.queue().borrow();
+    let mut scan = table.scan(0, &[eq(1, Value::Uuid(tenant))], Visibility::IncludingUncommitted);
+    let mut written = Vec::new();
+    while let Some(qid) = scan.forward().map(|row| row.int8(0)) {
+        written.extend(scan.open_writer().map(|_| qid));
+    }
+    written.into_iter().filter(|&qid| name_of(tables, qid).is_none()).min()
+}

@@ -29,6 +29,10 @@ pub enum Start {
 }
 
 impl Start {
+    pub fn is_new(self) -> bool {
+        matches!(self, Start::New | Start::NewSince(_))
+    }
+
     pub fn mode(self) -> &'static str {
         match self {
             Start::All => "all",
@@ -50,6 +54,8 @@ pub struct Subscription {
     /// can pop without naming a partition get delivery hints, which tell pops where to find messages.
     pub registered: bool,
     pub start_at: i64,
+    /// Whether it gets each message that commits after it has subscribed, even one that is dated before `start_at`.
+    pub starts_with_new: bool,
     /// Whether the group gets only the newest message of each partition. Once a group can pop without naming a
     /// partition, it cannot switch between getting all messages and only each partition's newest.
     pub conflation: bool,
@@ -64,6 +70,7 @@ fn from_row(row: &Row<'_>) -> Subscription {
         name: row.text(2).to_owned(),
         registered: row.bool(3),
         start_at: row.int8(5),
+        starts_with_new: row.int8(5) != BEGINNING && row.bytes(4) == b"new",
         conflation: row.bool(7),
         paused: row.opt_int8(8).is_some(),
     }
@@ -129,6 +136,7 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
                     known.registered |= subscription.registered;
                     known.start_at = known.start_at.min(subscription.start_at);
                     known.conflation |= subscription.conflation;
+                    known.starts_with_new |= subscription.starts_with_new;
                 }
                 None => {
                     places.insert(subscription.gid, found.len());
@@ -182,10 +190,6 @@ pub struct NewSubscription {
 }
 
 /// Creates a group. The caller has locked the group's name ([`lock_group`]), and checked that the name is unused.
-///
-/// With `Start::New`, the time from which the group receives messages is read from the clock after the group's row is
-/// inserted, so that every push after that time sees the group. A push that did not see the group's row would not
-/// announce its message to the group, so pops would miss the message.
 pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Subscription {
     let NewSubscription { registered, start, conflation } = new;
     let gid = next_value(c"subscription_gid_seq");
@@ -194,13 +198,10 @@ pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Su
         Start::At(time) | Start::NewSince(time) => time,
         Start::New => clock::now(),
     };
-    let mut subscription =
-        Subscription { gid, qid, name: name.to_owned(), registered, start_at, conflation, paused: false };
-    let tid = insert(tables, &subscription, &OtherColumns::new(start.mode()));
-    if start == Start::New {
-        subscription.start_at = clock::now();
-        update(tables, tid, &subscription, &OtherColumns::new(start.mode()));
-    }
+    let (name, starts_with_new) = (name.to_owned(), start.is_new());
+    let subscription =
+        Subscription { gid, qid, name, registered, start_at, starts_with_new, conflation, paused: false };
+    insert(tables, &subscription, &OtherColumns::new(start.mode()));
     subscription
 }
 

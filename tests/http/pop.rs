@@ -298,3 +298,25 @@ async fn consumers_of_a_parallel_queue_get_different_messages_of_one_partition()
     payloads.sort_by_key(|payload| payload.as_i64());
     assert_eq!(payloads, [&json!(0), &json!(3)]);
 }
+
+#[tokio::test]
+async fn a_new_group_gets_the_message_that_creates_its_queue_between_two_polls() {
+    let http = shared_sidecar();
+    for wait in ["wait=false", "wait=true&timeout=50"] {
+        let (namespace, task) = (unique_queue(), unique_queue());
+        let queue = format!("{namespace}.{task}");
+        let paths = [
+            format!("/api/v1/pop?namespace={namespace}&consumerGroup=a"),
+            format!("/api/v1/pop?task={task}&consumerGroup=b"),
+            format!("/api/v1/pop/queue/{queue}/partition/p?consumerGroup=c"),
+        ];
+        for path in &paths {
+            http.get(&format!("{path}&subscriptionMode=new&{wait}")).await.expect(204);
+        }
+        push_to(http, &queue, &[("p", 7)]).await;
+        for path in &paths {
+            let body = http.get(&format!("{path}&subscriptionMode=new")).await.expect(200);
+            assert_eq!(payloads_of(body["messages"].as_array().unwrap()), [7], "{path}");
+        }
+    }
+}

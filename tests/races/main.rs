@@ -43,6 +43,7 @@ mod shared_append;
 mod table_commands;
 mod timers;
 mod uncommitted_progress;
+mod under_load;
 mod unique_until_started;
 mod verify;
 mod wait;

@@ -14,6 +14,8 @@ const BOUNDS: &[(&str, &str)] = &[
     ("cursor parallel_cursor ready", "a few rows for each group and partition; housekeeping deletes the others"),
     ("delivery failed_attempt", "the messages that are not settled"),
     ("rate_window", "the pops of one ratePeriodSeconds"),
+    ("start_offset", "with its group or partition"),
+    ("first_poll", "with the last subscription of its group"),
     ("first_wait", "groupIdleSeconds, or drop_consumer_group"),
     ("worker_report worker_claim", "housekeeping deletes those of workers that are gone"),
     ("dead_letter_record dlq_tally dlq_tally_filed", "dlq_delete_row and dlq_purge; housekeeping merges the counts"),
@@ -114,7 +116,8 @@ async fn a_wait_with_a_misspelt_group_is_reported_and_ends_its_effect() {
         db.run(age).await;
         db.run("CALL queen.wait('r', 'patient', 0)").await;
     }
-    let rows = "SELECT count(*), min(at) < now() - interval '5 days' FROM queen.first_wait WHERE queue = 'r'";
+    let rows =
+        "SELECT count(*), min(at) < now() - interval '5 days' FROM queen.first_wait WHERE queue = 'r' AND isfinite(at)";
     assert_eq!(db.rows(rows).await, "2|t");
     assert_eq!(db.rows(attention).await, "abandoned_wait|wrokers");
     let modes = "SELECT queen.declare_jobs('q', 'w') ->> 'mode', queen.declare_jobs('r', 'w') ->> 'mode'";

@@ -46,6 +46,13 @@ impl Db {
         Self::open(shared_cluster().database_with_stopped_clock()).await
     }
 
+    /// For a test that sets the clock.
+    pub async fn with_clock() -> (Self, queen_tests::clock::Clock) {
+        let name = shared_cluster().fresh_database().await;
+        let clock = queen_tests::clock::Clock::stop(shared_cluster(), &name);
+        (Self::open(name).await, clock)
+    }
+
     /// For a test in which a timeout or a budget must end while a call works, or in which sessions wait for each other.
     pub async fn with_real_clock() -> Self {
         Self::open(shared_cluster().fresh_database().await).await

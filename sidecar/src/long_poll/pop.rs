@@ -25,7 +25,7 @@ macro_rules! pop_sql {
             $function_and_target,
             ", consumer_group => $3, batch => $4, max_partitions => $5, lease_seconds => $6, auto_ack => $7, \
              subscription_mode => $8, \
-             subscription_from => coalesce($9, (clock_timestamp() - make_interval(secs => $13))::text), \
+             subscription_from => coalesce($9, 'now - ' || ($13::float8 * 1e6)::bigint || ' us'), \
              conflation => $10, max_bytes => $11) AS body OFFSET 0) popped"
         )
     };

@@ -1,5 +1,5 @@
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group receives only messages stored after its first pop, unless subscription_mode => 'all'.
+-- A new named group receives only messages that commit after its first pop, unless subscription_mode => 'all'.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
@@ -19,8 +19,9 @@
 -- and call. If one is in the middle of a batch, the batch ends before it.
 --
 -- The first pop subscribes the group, and later ones cannot change where it starts; queen.seek can.
--- - With subscription_mode new, the group starts now, or at its first queen.wait, and a NOTICE says how many messages
---   it skips. It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
+-- - With subscription_mode new, the group starts now, or at its first queen.wait or pop if the queue was missing, and a
+--   NOTICE says how many messages it skips.
+--   It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
 -- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
 --   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
 -- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block

@@ -1,6 +1,7 @@
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
--- This includes queues that are created later. A queue that a push creates takes both options from its name: shop and
+-- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
+-- Retention waits for the group only from the first pop that finds the queue. A queue that a push creates takes both options from its name: shop and
 -- invoices for shop.invoices.
 --
 -- Arguments:

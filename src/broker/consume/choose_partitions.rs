@@ -6,7 +6,7 @@ mod priorities;
 pub(super) use priorities::Priority;
 
 use crate::broker::consume::claim::{Batch, Claim, ClaimRequest, FoundBy, Revisit, claim};
-use crate::broker::groups::{activity, subscribe};
+use crate::broker::groups::{activity, start, subscribe};
 use crate::broker::position::Consumer;
 use crate::broker::storage::delivery_hints::{self, DAMAGED_RETRY_INTERVAL, IfLeased};
 use crate::error::{Error, ErrorKind, Result, error};
@@ -194,6 +194,37 @@ impl Search<'_> {
     /// Pops from the partition that the client has named. Creates the group if it does not exist, but does not create
     /// the queue or the partition. Returns no messages while another transaction is creating the group.
     pub fn named(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
+        self.in_partition(tenant, queue_name, partition_name)?;
+        if !self.has_group() {
+            self.note_missing_group(tenant, queue_name)?;
+        }
+        Ok(())
+    }
+
+    /// If a group that this pop creates skips the stored messages, returns since when the client asks for new ones.
+    pub(super) fn new_since(&self) -> Option<i64> {
+        match self.start {
+            Ok(Start::New) => Some(clock::now()),
+            Ok(Start::NewSince(at)) => Some(at),
+            _ => None,
+        }
+    }
+
+    /// A pop that could not subscribe its group still decides where that starts.
+    fn note_missing_group(&self, tenant: u128, queue_name: &str) -> Result<()> {
+        let has_group = |queue: Queue| {
+            subscription::is_being_added(self.tables, queue.qid, self.group)
+                || subscription::find(self.tables, queue.qid, self.group).is_some()
+        };
+        if let Some(at) = self.new_since()
+            && !queue::find(self.tables, tenant, queue_name)?.is_some_and(has_group)
+        {
+            start::note_wait(self.tables, tenant, queue_name, self.group, at);
+        }
+        Ok(())
+    }
+
+    fn in_partition(&mut self, tenant: u128, queue_name: &str, partition_name: &str) -> Result<()> {
         let Some(queue) = queue::find(self.tables, tenant, queue_name)? else { return Ok(()) };
         let new = self.new_group(&queue)?;
         let by_name = NewSubscription { registered: new.conflation, ..new };
@@ -203,7 +234,7 @@ impl Search<'_> {
                 return self.check_conflation(&group);
             }
             // A group that skips older messages would miss the partition's first ones if it were created only then.
-            if new.start == Start::New && !new.conflation {
+            if new.start.is_new() && !new.conflation {
                 subscribe::for_pop(self.tables, &queue, self.group, by_name, None);
             }
             return Ok(());
@@ -243,7 +274,9 @@ impl Search<'_> {
     pub fn any(&mut self, tenant: u128, queue_name: &str, interface: Interface) -> Result<()> {
         let queue = match queue::find(self.tables, tenant, queue_name)? {
             Some(queue) => queue,
-            None if !queue::try_lock_name(self.tables, tenant, queue_name) => return Ok(()),
+            None if !queue::try_lock_name(self.tables, tenant, queue_name) => {
+                return self.note_missing_group(tenant, queue_name);
+            }
             None => {
                 self.has_created_queue = true;
                 queue::find_or_create(self.tables, tenant, queue_name, interface)?

@@ -3,11 +3,12 @@
 //! Each backend caches the matching queues, so that a pop does not have to read all queues of the tenant.
 
 use crate::broker::consume::choose_partitions::{Priority, Search};
-use crate::broker::groups::activity;
+use crate::broker::groups::{activity, start};
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
+use crate::tables::first_poll::QueueFilter;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::{delivery_hint, reserved_partitions};
@@ -29,9 +30,8 @@ struct Members {
     with_priorities: Vec<(Queue, Subscription)>,
 }
 
-/// Key of a cached list of queues: the tenant, the wanted queue options `namespace` and `task`, and the consumer
-/// group's name.
-type Key = (u128, Option<String>, Option<String>, String);
+/// Key of a cached list of queues: the tenant, the filter, the group's name, and whether it starts with new messages.
+type Key = (u128, QueueFilter, String, bool);
 
 #[derive(Default)]
 struct Cache {
@@ -83,7 +83,8 @@ impl Search<'_> {
     /// values. Each pop begins with a different queue, so that a busy queue does not delay the messages of other
     /// queues.
     pub fn matching(&mut self, tenant: u128, namespace: Option<&str>, task: Option<&str>) -> Result<()> {
-        let key = (tenant, namespace.map(str::to_owned), task.map(str::to_owned), self.group.to_owned());
+        let filter = QueueFilter { namespace: namespace.map(str::to_owned), task: task.map(str::to_owned) };
+        let key = (tenant, filter, self.group.to_owned(), self.new_since().is_some());
         let members = match cached(self.tables, &key) {
             Some(members) => members,
             None => self.members(key)?,
@@ -132,12 +133,13 @@ impl Search<'_> {
     /// Returns the queues whose options `namespace` and `task` match `key`, each with the subscription of the pop's
     /// consumer group. Subscribes the group where necessary, but to at most [`MAX_FIRST_CONTACTS`] queues in one call.
     fn members(&self, key: Key) -> Result<Rc<Members>> {
-        let (tenant, namespace, task, _) = &key;
-        let fits = |wanted: &Option<String>, is: &str| wanted.as_ref().is_none_or(|wanted| wanted == is);
+        let (tenant, filter, ..) = &key;
         let generation = list_generation();
+        let first_poll =
+            self.new_since().and_then(|at| start::begin_poll(self.tables, *tenant, self.group, filter, at));
         let newest_qid = queue::newest(self.tables);
         let mut queues = queue::of_tenant(self.tables, *tenant)?;
-        queues.retain(|q| fits(namespace, &q.options.namespace) && fits(task, &q.options.task));
+        queues.retain(|queue| filter.matches(&queue.options));
         let all = queues.len();
         let mut members = Vec::with_capacity(all);
         let mut contacts = 0;
@@ -147,6 +149,9 @@ impl Search<'_> {
             let group =
                 if known.is_none() && contacts <= MAX_FIRST_CONTACTS { self.registered(&queue)? } else { known };
             members.extend(group.map(|group| (queue, group)));
+        }
+        if let Some(poll) = first_poll {
+            start::note_poll(self.tables, *tenant, self.group, &poll);
         }
         members.sort_unstable_by_key(|(_, group)| group.gid);
         let has_priorities = |(queue, _): &&(Queue, _)| reserved_partitions::of_queue(self.tables, queue.qid).is_some();

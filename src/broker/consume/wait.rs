@@ -3,7 +3,7 @@
 use crate::broker::consume::next_delivery;
 use crate::broker::consume::quiet::{Quiet, QuietGroup};
 use crate::broker::due_work;
-use crate::broker::groups::{activity, subscribe};
+use crate::broker::groups::{activity, start};
 use crate::error::Result;
 use crate::pg::procedure::Commits;
 use crate::pg::table::Tables;
@@ -64,7 +64,7 @@ impl Wait {
                 let tables = Tables::default();
                 pop(&tables).inspect(|popped| {
                     for queue in self.queues.iter().filter(|_| matches!(popped, Popped::NoGroup)) {
-                        subscribe::note_wait(&tables, self.tenant, queue, &self.group, began);
+                        start::note_wait(&tables, self.tenant, queue, &self.group, began);
                     }
                 })
             })?;
@@ -186,7 +186,7 @@ impl Wait {
             let group = queue.as_ref().and_then(|queue| subscription::find(&tables, queue.qid, &self.group));
             match queue.as_ref().zip(group.as_ref()) {
                 Some((queue, group)) => _ = activity::note(&tables, queue, group.gid),
-                None => subscribe::note_wait(&tables, self.tenant, name, &self.group, now),
+                None => start::note_wait(&tables, self.tenant, name, &self.group, now),
             }
             let Some(queue) = queue else { continue };
             let group = group.filter(|group| group.registered);

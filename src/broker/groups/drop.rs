@@ -1,5 +1,6 @@
 //! Drops consumer groups.
 
+use crate::broker::groups::start;
 use crate::broker::outcomes::watch;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
@@ -47,7 +48,15 @@ pub fn drop_group(
         groups.push(group);
     }
     watch::before_group_drop(tables, &queues, &groups, IfLocked::Wait);
-    Ok(drop_locked(tables, &groups, remains))
+    let removed = drop_locked(tables, &groups, remains);
+    match (remains, only_queue) {
+        (Remains::Subscription, _) => {}
+        (Remains::Nothing, None) => start::forget_polls(tables, tenant, group_name),
+        (Remains::Nothing, Some(_)) => {
+            queues.iter().try_for_each(|queue| start::forget_queue(tables, queue, group_name))?
+        }
+    }
+    Ok(removed)
 }
 
 /// Deletes the cursors, leases and other delivery state of `groups`, which have the same name but belong to different

@@ -1,7 +1,7 @@
 //! Drops consumer groups that have not been [active](activity) for `groupIdleSeconds`, although messages waited.
 
-use crate::broker::groups::activity;
 use crate::broker::groups::drop::{Remains, drop_locked};
+use crate::broker::groups::{activity, start};
 use crate::broker::outcomes::watch;
 use crate::broker::position::progress::{GroupProgress, StoredRange};
 use crate::broker::storage::delivery_hints::due_at;
@@ -48,6 +48,7 @@ pub fn drop_idle(tables: &Tables, queue: &Queue) -> Result<()> {
             let groups = [group];
             watch::before_group_drop(tables, std::slice::from_ref(queue), &groups, IfLocked::Skip);
             drop_locked(tables, &groups, Remains::Nothing);
+            start::forget_queue(tables, queue, &groups[0].name)?;
         }
         unlock(Resource::GroupInUse(gid));
     }

@@ -5,4 +5,5 @@ pub mod drop;
 pub mod idle;
 pub mod pause;
 pub mod seek;
+pub mod start;
 pub mod subscribe;

@@ -1,12 +1,12 @@
 //! The only module that creates consumer groups.
 
-use crate::broker::groups::activity;
+use crate::broker::groups::{activity, start};
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::worker::Worker;
-use crate::pg::{clock, database, transaction};
+use crate::pg::{database, transaction};
 use crate::tables::new_name;
 use crate::tables::overlap;
 use crate::tables::partition::{self, Partition};
@@ -63,7 +63,7 @@ pub fn for_pop(
             transaction::wake_consumers(queue.qid);
             group
         }
-        None if new.start == Start::New => create_at_end(tables, queue, name, new, named),
+        None if new.start.is_new() => create_at_end(tables, queue, name, new, named),
         None => create_with_sweep(tables, queue, name, new),
     })
 }
@@ -109,14 +109,6 @@ pub fn group_is_needed(queue: &Queue, groups: &[Subscription]) -> Error {
     error(ErrorKind::InvalidArgument, message).with_hint("Pass the group's name as consumer_group.")
 }
 
-/// Records that a consumer waits for a group that does not exist. If the group's first pop asks for new messages only,
-/// it gets those since the first such wait. A transaction that cannot write records nothing.
-pub fn note_wait(tables: &Tables, tenant: u128, queue: &str, name: &str, at: i64) {
-    if name != QUEUE_MODE && transaction::may_write() {
-        first_wait::note(tables, tenant, queue, name, at);
-    }
-}
-
 /// Returns the group, or locks its name if it does not exist.
 fn find_or_lock(tables: &Tables, queue: &Queue, name: &str) -> Option<Subscription> {
     subscription::find(tables, queue.qid, name).or_else(|| {
@@ -152,6 +144,13 @@ fn create(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> S
     new_name::of_group(name);
     let group = subscription::create(tables, queue.qid, name, new);
     delivery_hints::sweep_after_change(tables, queue, &group);
+    if group.starts_with_new {
+        let dated_ahead = start::include_open_appends(tables, &group);
+        // After the clock was set back, a group that starts now must skip these messages by their offset.
+        for (pid, end) in dated_ahead.into_iter().filter(|_| new.start == Start::New) {
+            delivery_hints::move_group(tables, &group, &[pid], |_, _| end);
+        }
+    }
     group
 }
 
@@ -162,8 +161,8 @@ fn create_with_sweep(tables: &Tables, queue: &Queue, name: &str, new: NewSubscri
     group
 }
 
-/// Creates a group that skips the messages stored before now or before its first wait, and reports how many these are.
-/// After the clock was set back, some are dated in the future, so the group must skip them by offset.
+/// Creates a group that skips the messages stored before now or before it first asked for the queue, and reports how many
+/// these are.
 fn create_at_end(
     tables: &Tables,
     queue: &Queue,
@@ -171,25 +170,20 @@ fn create_at_end(
     new: NewSubscription,
     named: Option<&Partition>,
 ) -> Subscription {
-    let waited_at = first_wait::find(tables, queue.tenant, &queue.name, name);
-    let (mut skipped, mut ahead) = (0, Vec::new());
-    let page_after = |pid: i64| partition::after(tables, queue.qid, pid, MAX_COUNTED_PARTITIONS);
-    let mut page = if new.registered { page_after(0) } else { named.into_iter().cloned().collect() };
-    loop {
-        for Partition { pid, .. } in &page {
-            let tail = overlap::settled_tail(tables, *pid);
-            if waited_at.is_none() && tail.written_at.is_some_and(|at| at > clock::now()) {
-                ahead.push((*pid, tail.offset));
-            }
-            let first_new = waited_at.and_then(|at| segment::first_since(tables, *pid, at));
-            skipped += first_new.map_or(tail.offset, |first| first - 1) - segment::trimmed(tables, *pid);
+    let asked_at = if let Start::NewSince(at) = new.start { Some(at) } else { None };
+    let since = start::earlier_start(tables, queue, name).into_iter().chain(asked_at).min();
+    let page = match new.registered {
+        true => partition::after(tables, queue.qid, 0, MAX_COUNTED_PARTITIONS),
+        false => named.into_iter().cloned().collect(),
+    };
+    let skipped_in = |partition: &Partition| match since {
+        Some(at) if partition.created_at > at => 0,
+        _ => {
+            overlap::offset_before(tables, partition.pid, since.unwrap_or(i64::MAX))
+                - segment::trimmed(tables, partition.pid)
         }
-        // If one message is dated in the future, any partition may have more.
-        match page.last() {
-            Some(last) if page.len() == MAX_COUNTED_PARTITIONS && !ahead.is_empty() => page = page_after(last.pid),
-            _ => break,
-        }
-    }
+    };
+    let skipped: i64 = page.iter().map(skipped_in).sum();
     if skipped > 0 {
         pgrx::notice!(
             "consumer group \"{}\" starts after {}{skipped} messages that queue \"{}\" already holds; to begin with them, \
@@ -201,12 +195,8 @@ fn create_at_end(
             name.replace('\'', "''"),
         );
     }
-    if let Some(at) = waited_at {
-        return create_with_sweep(tables, queue, name, NewSubscription { start: Start::NewSince(at), ..new });
+    match since {
+        Some(at) => create_with_sweep(tables, queue, name, NewSubscription { start: Start::NewSince(at), ..new }),
+        None => create(tables, queue, name, new),
     }
-    let group = create(tables, queue, name, new);
-    for (pid, end) in ahead {
-        delivery_hints::move_group(tables, &group, &[pid], |_, _| end);
-    }
-    group
 }

@@ -43,11 +43,13 @@ impl Judge {
             start: consumer.group.start_at.max(outcome::former_start(tables, gid).unwrap_or(i64::MIN)),
             recorded_since: outcome::recorded_since(gid).unwrap_or(i64::MIN),
         });
-        let outcome = if stored_at < certainty.start && matches!(consumer.position(), Position::Unread) {
+        let is_before_start =
+            stored_at < certainty.start && consumer.start_offset().is_none_or(|start| offset <= start);
+        let outcome = if is_before_start && matches!(consumer.position(), Position::Unread) {
             Outcome::Skipped
         } else if stored_at < certainty.recorded_since {
             return under_older_release(consumer, offset);
-        } else if stored_at < certainty.start || consumer.group.conflation {
+        } else if is_before_start || consumer.group.conflation {
             Outcome::Settled
         } else {
             Outcome::Completed

@@ -4,8 +4,8 @@ use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::parallel_cursor;
 use crate::tables::subscription::Subscription;
+use crate::tables::{parallel_cursor, start_offset};
 
 /// Returns the groups and partitions, of both kinds, in which a lease may have messages, in the order of their locks.
 pub fn of_lease(tables: &Tables, lease: u128) -> Vec<(i64, i64)> {
@@ -126,6 +126,7 @@ pub fn remove_all(tables: &Tables, groups: &[Subscription]) -> i64 {
 pub fn remove_unused_rows() -> i64 {
     cursor::remove_orphans()
         + delivery::remove_orphans()
+        + start_offset::remove_orphans()
         + parallel_cursor::remove_orphans()
         + parallel_cursor::remove_outdated()
 }

@@ -18,7 +18,7 @@ use crate::tables::cursor::{self, Cursor, LockedCursor};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
-use crate::tables::{overlap, parallel_cursor, segment};
+use crate::tables::{overlap, parallel_cursor, segment, start_offset};
 pub use across::{holder_of, lock_all, move_all, of_lease, partitions_of, remove_all, remove_unused_rows};
 pub use busy::busy_partitions;
 use ordered::HeldCursor;
@@ -124,7 +124,14 @@ impl<'a> Consumer<'a> {
         if group.start_at == BEGINNING || partition.created_at > group.start_at {
             return trimmed;
         }
-        overlap::offset_before(tables, partition.pid, group.start_at).max(trimmed)
+        // In this order, because an append commits its row of `start_offset` with its messages.
+        let by_time = overlap::offset_before(tables, partition.pid, group.start_at);
+        self.start_offset().map_or(by_time, |offset| offset.min(by_time)).max(trimmed)
+    }
+
+    /// Returns the offset behind which all messages are new for the group, if their times do not tell.
+    pub fn start_offset(&self) -> Option<i64> {
+        self.group.starts_with_new.then(|| start_offset::find(self.tables, self.group.gid, self.partition.pid))?
     }
 
     /// Reads the position without a lock. If a release has left both kinds of cursor, the option `parallel` is on, and

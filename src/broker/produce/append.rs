@@ -14,7 +14,7 @@ use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{partition_cache, subscription};
+use crate::tables::{partition_cache, start_offset, subscription};
 use std::rc::Rc;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -220,9 +220,15 @@ impl Append<'_> {
         // Write delivery hints, which tell each consumer group which partitions have new messages. List the groups only
         // after writing all messages, so that a group created meanwhile is either listed or finds the messages itself.
         if !appended.is_empty() {
-            for group in subscription::for_hints(tables, queue.qid).iter().filter(|g| g.registered) {
+            for group in &subscription::for_hints(tables, queue.qid) {
                 for (partition, written) in &appended {
-                    delivery_hints::add_for_append(&Consumer { tables, queue: &queue, partition, group }, written);
+                    // The group has subscribed during this append, or the clock was set back. See `groups::start`.
+                    if group.starts_with_new && written.created_at < group.start_at {
+                        start_offset::lower_to(tables, group.gid, partition.pid, written.before.offset);
+                    }
+                    if group.registered {
+                        delivery_hints::add_for_append(&Consumer { tables, queue: &queue, partition, group }, written);
+                    }
                 }
             }
         }

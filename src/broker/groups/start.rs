@@ -1,0 +1,106 @@
+//! Where a group with the mode `new` starts. **It gets each message that commits after it has first asked for the queue,**
+//! by a pop, a wait, or a pop of the queue's namespace or task.
+//!
+//! The group stores a time, but a message is dated before it commits. So the subscriber writes its row and then looks for
+//! open appends, and an append writes its messages and then looks for groups. Whichever sees the other stores an offset.
+
+use crate::broker::storage::delivery_hints;
+use crate::error::Result;
+use crate::pg::invalidation::list_changed;
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::first_poll::{self, Poll, QueueFilter};
+use crate::tables::first_wait::{self, Since};
+use crate::tables::overlap::{self, End};
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
+use crate::tables::start_offset;
+use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
+
+/// Records that a consumer asks for a queue in which its group does not exist. A transaction that cannot write records
+/// nothing.
+pub fn note_wait(tables: &Tables, tenant: u128, queue_name: &str, group: &str, at: i64) {
+    if group == QUEUE_MODE || !transaction::may_write() {
+        return;
+    }
+    first_wait::note(tables, tenant, queue_name, group, at, || {
+        let Ok(Some(queue)) = queue::find(tables, tenant, queue_name) else {
+            return Since { at, precedes_queue: true };
+        };
+        // Without a group, only the time can include open appends.
+        let open_since = |Partition { pid, .. }| {
+            let End { open_from, settled, .. } = overlap::end(tables, pid);
+            open_from.and_then(|_| overlap::time_after(tables, pid, settled.offset))
+        };
+        let at = partition::all_with_uncommitted(tables, queue.qid).filter_map(open_since).fold(at, i64::min);
+        Since { at, precedes_queue: false }
+    });
+}
+
+/// Records the group's first pop with a filter, after the caller has subscribed it to the matching queues.
+pub fn note_poll(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
+    first_poll::insert(tables, tenant, group, poll);
+    transaction::require_durable();
+}
+
+/// If this is the group's first pop with the filter, returns what [`note_poll`] must record.
+pub fn begin_poll(tables: &Tables, tenant: u128, group: &str, filter: &QueueFilter, at: i64) -> Option<Poll> {
+    let is_known = || first_poll::of_group(tables, tenant, group).iter().any(|poll| poll.filter == *filter);
+    (group != QUEUE_MODE && transaction::may_write() && !is_known()).then(|| {
+        let newest = queue::newest(tables);
+        let newest_qid = queue::first_uncommitted(tables, tenant).map_or(newest, |first| newest.min(first - 1));
+        Poll { filter: filter.clone(), at, newest_qid }
+    })
+}
+
+/// Returns the time at which a new group starts, if it has asked for the queue before.
+pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
+    let mut polls = first_poll::of_group(tables, queue.tenant, group);
+    polls.retain(|poll| {
+        poll.filter.matches(&queue.options) && !first_poll::was_dropped(tables, queue.tenant, group, queue.qid)
+    });
+    let polled = polls.iter().map(|poll| Since { at: poll.at, precedes_queue: queue.qid > poll.newest_qid });
+    // A group reads a partition whole that is younger than its start.
+    let time = |Since { at, precedes_queue }| match precedes_queue {
+        true => partition::all(tables, queue.qid).map(|partition| partition.created_at - 1).fold(at, i64::min),
+        false => at,
+    };
+    polled.chain(first_wait::find(tables, queue.tenant, &queue.name, group)).map(time).min()
+}
+
+/// Leads a group that was just created to the appends that may have missed it. Returns the partitions whose committed
+/// messages are dated ahead of the clock, each with its last offset. The caller moves the group there, or sweeps.
+pub(super) fn include_open_appends(tables: &Tables, group: &Subscription) -> Vec<(i64, i64)> {
+    let mut dated_ahead = Vec::new();
+    for Partition { pid, .. } in partition::all_with_uncommitted(tables, group.qid) {
+        let End { tail, settled, open_from } = overlap::end(tables, pid);
+        if open_from.is_some() {
+            start_offset::lower_to(tables, group.gid, pid, settled.offset);
+        }
+        if settled.written_at > Some(group.start_at) && settled.written_at > Some(clock::now()) {
+            dated_ahead.push((pid, settled.offset));
+        } else if open_from.is_some() || tail.written_at >= Some(group.start_at) {
+            delivery_hints::add(tables, group, pid, clock::now());
+        }
+    }
+    dated_ahead
+}
+
+/// Makes a group whose subscription was deleted in this queue start anew there. With its last one, it starts anew everywhere.
+pub(super) fn forget_queue(tables: &Tables, queue: &Queue, group: &str) -> Result<()> {
+    if first_poll::of_group(tables, queue.tenant, group).is_empty() {
+        return Ok(());
+    }
+    let mut queues = queue::of_tenant(tables, queue.tenant)?.into_iter().rev();
+    match queues.any(|other| subscription::find(tables, other.qid, group).is_some()) {
+        true => first_poll::note_drop(tables, queue.tenant, group, queue.qid),
+        false => forget_polls(tables, queue.tenant, group),
+    }
+    Ok(())
+}
+
+pub(super) fn forget_polls(tables: &Tables, tenant: u128, group: &str) {
+    first_poll::remove(tables, tenant, group);
+    // A backend that has cached its queues would not record its next pop.
+    list_changed();
+}

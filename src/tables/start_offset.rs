@@ -1,0 +1,23 @@
+//! Stores where a new group starts in a partition whose times do not tell. Rows are only inserted, so nobody waits.
+
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Visibility, eq};
+use crate::pg::table::Tables;
+use crate::tables::{partition, subscription};
+
+/// Returns the offset behind which the group gets all messages, whatever their time.
+pub fn find(tables: &Tables, gid: i64, pid: i64) -> Option<i64> {
+    let table = tables.start_offset().borrow();
+    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid))];
+    table.scan(0, &keys, Visibility::CommittedNow).forward().map(|row| row.int8(2))
+}
+
+pub fn lower_to(tables: &Tables, gid: i64, pid: i64, after: i64) {
+    if find(tables, gid, pid).is_none_or(|known| known > after) {
+        tables.start_offset().borrow().insert(&[gid, pid, after].map(Value::Int8));
+    }
+}
+
+pub fn remove_orphans() -> i64 {
+    subscription::delete_rows_without_group("start_offset") + partition::delete_rows_without_partition("start_offset")
+}

@@ -1,0 +1,58 @@
+//! Patterns of applications that lose data if a race is decided wrongly. `QUEEN_LONG=1` gives them more tries.
+
+use queen_tests::session::{Session, sqlstate};
+use queen_tests::shared_cluster;
+use std::cell::Cell;
+
+fn tries(long: i64) -> i64 {
+    if std::env::var("QUEEN_LONG").is_ok_and(|value| value == "1") { long } else { long / 10 }
+}
+
+async fn open(parallel: &str) -> (String, Session) {
+    let db = shared_cluster().fresh_database().await;
+    let admin = Session::open(shared_cluster(), &db).await;
+    admin.run(&format!(r#"SELECT queen.configure('q', '{{"parallel": "{parallel}"}}'); SELECT queen.pop('q')"#)).await;
+    (db, admin)
+}
+
+/// Repeats a transaction in four sessions while `main` runs.
+async fn beside(db: &str, transaction: &str, main: impl Future<Output = ()>) {
+    let has_ended = Cell::new(false);
+    let repeat = async || {
+        let session = Session::open(shared_cluster(), db).await;
+        while !has_ended.get() {
+            if let Err(error) = session.try_rows(transaction).await {
+                assert_eq!(sqlstate(&error), "40001", "{error:?}");
+                session.run("ROLLBACK").await;
+            }
+        }
+    };
+    let main = async {
+        main.await;
+        has_ended.set(true);
+    };
+    tokio::join!(main, repeat(), repeat(), repeat(), repeat());
+}
+
+#[tokio::test]
+async fn each_row_is_in_the_copy_after_a_subscription_or_in_its_stream() {
+    let (db, admin) = open("default").await;
+    admin.run("CREATE TABLE t (id bigserial PRIMARY KEY); CREATE TABLE seen (id bigint)").await;
+    let produce = "SELECT pg_advisory_xact_lock_shared(1); WITH new AS (INSERT INTO t DEFAULT VALUES RETURNING id)
+                   SELECT queen.push('q', to_jsonb(id), CASE id % 3 WHEN 0 THEN 'Default' WHEN 1 THEN 'one' ELSE (id / 200)::text END) FROM new";
+    let pop = "WITH got AS (INSERT INTO seen SELECT payload::bigint FROM queen.pop('q', 'copy', 100000, max_partitions => 0,
+                                                                                   auto_ack => true) RETURNING 1) SELECT count(*) FROM got";
+    beside(&db, produce, async {
+        for _ in 0..tries(500) {
+            admin.wait_for("SELECT count(*) > 4 FROM t").await;
+            admin.run(pop).await;
+            admin.run("INSERT INTO seen TABLE t").await;
+            admin.run("SELECT pg_advisory_lock(1)").await;
+            while admin.number(pop).await > 0 {}
+            assert_eq!(admin.number("SELECT count(*) FROM (TABLE t EXCEPT TABLE seen) missing").await, 0);
+            admin.run("DELETE FROM t; DELETE FROM seen; SELECT queen.drop_consumer_group('copy')").await;
+            admin.run("SELECT pg_advisory_unlock(1)").await;
+        }
+    })
+    .await;
+}
