@@ -83,7 +83,7 @@ CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
 CREATE TABLE queen.transaction_id (
     pid       bigint NOT NULL,
     hash      bigint NOT NULL,             -- xxh3 of the transaction id; readers confirm a match in the segment
-    at_offset bigint NOT NULL
+    at_offset bigint NOT NULL              -- -1 - offset marks a settled message whose unique key was used again
 ) USING heap;
 CREATE INDEX transaction_id_pid_hash_idx ON queen.transaction_id (pid, hash);
 

@@ -8,6 +8,24 @@ use crate::pg::table::Tables;
 
 /// Returns the offsets of a partition's messages whose transaction id (deduplication key) has this hash.
 pub fn candidates(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
+    let mut offsets = stored_offsets(tables, pid, hash);
+    offsets.retain(|&offset| offset >= 0);
+    offsets
+}
+
+/// Returns the offset of the last message that has [given up](give_up) a key with this hash. It may be deleted.
+pub fn last_given_up(tables: &Tables, pid: i64, hash: u64) -> Option<i64> {
+    stored_offsets(tables, pid, hash).into_iter().filter(|&mark| mark < 0).map(|mark| !mark).max()
+}
+
+/// Takes the key from a settled message, so that lookups stay fast however often it is used again. A mark remains, the
+/// complement of the offset, until the key's next message is deleted or gives it up.
+pub fn give_up(tables: &Tables, pid: i64, hash: u64, offset: i64) {
+    delete(tables, pid, hash, offset);
+    insert(tables, pid, hash, !offset);
+}
+
+fn stored_offsets(tables: &Tables, pid: i64, hash: u64) -> Vec<i64> {
     let table = tables.transaction_id().borrow();
     let mut scan = table.scan(0, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))], Visibility::CommittedNow);
     let mut found = Vec::new();
@@ -21,8 +39,10 @@ pub fn insert(tables: &Tables, pid: i64, hash: u64, offset: i64) {
     tables.transaction_id().borrow().insert(&[Value::Int8(pid), Value::Int8(hash as i64), Value::Int8(offset)]);
 }
 
+/// Deletes the row of a message, and the marks of earlier ones.
 pub fn delete(tables: &Tables, pid: i64, hash: u64, offset: i64) {
-    delete_where(tables, &[eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))], |row| row.int8(2) == offset);
+    let keys = [eq(1, Value::Int8(pid)), eq(2, Value::Int8(hash as i64))];
+    delete_where(tables, &keys, |row| row.int8(2) == offset || (0..offset).contains(&!row.int8(2)));
 }
 
 pub fn delete_of_partition(tables: &Tables, pid: i64) {

@@ -56,3 +56,30 @@ async fn each_row_is_in_the_copy_after_a_subscription_or_in_its_stream() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_lease_is_completed_in_all_its_partitions_while_it_is_renewed() {
+    for parallel in ["none", "default", "all"] {
+        let (db, admin) = open(parallel).await;
+        admin.run("CREATE TABLE lease AS SELECT gen_random_uuid() AS id").await;
+        beside(&db, "SELECT queen.renew_lease(id, 3600) FROM lease", async {
+            for _ in 0..tries(1000) {
+                admin.run("SELECT queen.push('q', '1', p) FROM unnest('{a,b,Default,c,d}'::text[]) p").await;
+                // A renewal of the last lease may still hold a partition.
+                let mut left = 5;
+                while left > 0 {
+                    let messages = admin.pop("'q', batch => 5, max_partitions => 0").await;
+                    let Some(lease) = messages.first().and_then(|first| first.lease.as_ref()) else { continue };
+                    admin.run(&format!("UPDATE lease SET id = '{lease}'")).await;
+                    admin.run("SELECT pg_sleep(0.001)").await;
+                    assert_eq!(
+                        admin.number(&format!("SELECT queen.ack_lease('{lease}')")).await,
+                        messages.len() as i64
+                    );
+                    left -= messages.len();
+                }
+            }
+        })
+        .await;
+    }
+}

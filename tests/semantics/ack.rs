@@ -25,7 +25,7 @@ async fn an_ack_with_another_lease_id_changes_nothing() {
     assert_eq!(db.cursor("q", QUEUE_MODE).await, "-1|0|t");
     assert_eq!(db.ack_through(&batch, "d", "completed").await, "ok released", "the lease is still valid");
     // Repeating an ack is a noop only while its lease exists.
-    assert_eq!(db.ack(&batch, "d", "completed").await, INVALID_LEASE);
+    assert_eq!(db.ack(&batch, "d", "completed").await, format!("{INVALID_LEASE} noop"));
 }
 
 #[queen_tests::on_both_engines]
@@ -290,7 +290,7 @@ async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
     let items = crate::support::ack_items(&batch, &[("b", "completed")]);
     assert_eq!(db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await, "ok");
     assert_eq!(db.rows(&ack("c")).await, "ok released");
-    assert_eq!(db.rows(&ack("c")).await, INVALID_LEASE);
+    assert_eq!(db.rows(&ack("c")).await, format!("{INVALID_LEASE} noop"));
     assert_eq!(db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await, INVALID_LEASE);
     // Without a lease id, it applies to queue mode.
     let unleased = format!("SELECT {verdict} FROM queen.ack('{}', 'c') a", batch.partition_id);

@@ -121,7 +121,7 @@ async fn a_late_acknowledgment_changes_nothing() {
     assert_eq!(db.ack(&late, "a", "completed").await, INVALID_LEASE);
     assert_eq!(db.rows(&format!("SELECT queen.ack_lease('{}')", late.lease)).await, "0");
     assert_eq!(db.ack(&current, "a", "completed").await, "ok released");
-    assert_eq!(db.ack(&current, "a", "completed").await, INVALID_LEASE);
+    assert_eq!(db.ack(&current, "a", "completed").await, format!("{INVALID_LEASE} noop"));
 }
 
 #[queen_tests::on_parallel_engine]

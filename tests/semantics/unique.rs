@@ -34,8 +34,8 @@ async fn a_message_is_unique_until_it_is_settled() {
     let second = db.pop(POP).await;
     db.ack(&second, "key", "completed").await;
     assert_eq!(push(&db, "settled", 7).await, "queued|~", "the message is completed");
-    // Only the newest message is found by its transaction id, so the search stays fast.
-    assert_eq!(db.offsets_listed_for("key").await, "2");
+    // Only the newest message is found by its transaction id, so the search stays fast. The one before has a mark.
+    assert_eq!(db.offsets_listed_for("key").await, "-2\n2");
     db.verify().await;
 }
 

@@ -103,7 +103,7 @@ async fn completing_the_last_message_completes_all() {
     let batch = lease_three(&db).await;
     assert_eq!(db.ack(&batch, "m3", "completed").await, "ok released");
     assert_eq!(db.pop("'q', batch => 3").await.ids, "");
-    assert_eq!(db.ack(&batch, "m3", "completed").await, INVALID_LEASE);
+    assert_eq!(db.ack(&batch, "m3", "completed").await, format!("{INVALID_LEASE} noop"));
     assert_eq!(db.ack_without_lease(&batch, "m3", "completed").await, "ok noop");
     assert_eq!(db.ack_without_lease(&batch, "m3", "failed").await, ALREADY_COMMITTED);
 }

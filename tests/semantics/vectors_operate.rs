@@ -120,7 +120,7 @@ async fn a_seek_to_the_end_ends_the_lease() {
     let batch = lease_three(&db).await;
     assert_eq!(db.rows("SELECT queen.seek('q', '__QUEUE_MODE__', to_end => true)").await, "1");
     assert_eq!(db.pop("'q', batch => 9").await.ids, "");
-    assert_eq!(db.ack(&batch, "m3", "completed").await, INVALID_LEASE);
+    assert_eq!(db.ack(&batch, "m3", "completed").await, format!("{INVALID_LEASE} noop"));
     db.push("q", "m4").await;
     assert_eq!(db.pop("'q', batch => 9").await.ids, "m4");
 }

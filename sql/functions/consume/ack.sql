@@ -21,13 +21,14 @@
 --                   __QUEUE_MODE__, the group of consumers that do not name a group.
 --   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
 --                   received the message since. Without it, the call can complete a message, but cannot report a
---                   failure.
+--                   failure. In an ordered partition, it then also completes one that the group has not received, unless
+--                   an earlier message with this transaction id is settled.
 --   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
 --                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
--- Result: One row. Completing a settled message returns success and noop, unless lease_id names a lease that has ended,
---         perhaps by the first acknowledgment: so repeat one without lease_id. A refusal raises no SQL error, but returns
+-- Result: One row. Completing a settled message returns noop. So if an answer is lost, repeat the call with its lease_id.
+--         success is then false if the lease has ended, because another consumer may have done the work. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
 --         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
 --           leased message came without the lease id.

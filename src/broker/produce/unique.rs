@@ -55,9 +55,8 @@ fn first_original(
         let offset = message.offset;
         let states = || readers.all.iter().map(|reader| (reader, reader.state_of(offset)));
         if readers.is_certain && states().all(|(_, state)| matches!(state, State::Settled)) {
-            // Lookups would get slow if producers reuse a key often.
             if caller != Caller::Push {
-                transaction_id::delete(tables, partition.pid, transaction_hash(wanted), offset);
+                transaction_id::give_up(tables, partition.pid, transaction_hash(wanted), offset);
             }
             continue;
         }

@@ -144,6 +144,11 @@ pub fn settle_batch_by_lease(tables: &Tables, tenant: u128, items: &[AckItem]) -
         let (pid, _, lease) = cursor_of(tables, item).ok()?;
         lease::group_of(tables, pid, lease?).map(|group| group.name)
     });
+    // If all acknowledgments name leases that have ended, the group only decides which of them are repeats.
+    let group = group.or_else(|| {
+        let leases: Option<Vec<u128>> = items.iter().map(|item| parse_uuid(item.lease_id.as_deref()?)).collect();
+        acks::former_holder(tables, *leases?.first()?)
+    });
     let mut results = settle_batch(tables, tenant, group.as_deref().unwrap_or(QUEUE_MODE), items)?;
     for (acknowledged, item) in results.iter_mut().zip(items) {
         if item.lease_id.is_some() {

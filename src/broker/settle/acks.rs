@@ -3,13 +3,16 @@
 pub use super::failure::{Ack, refused};
 use super::{ordered, parallel};
 use crate::broker::groups::activity;
+use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows, Position};
+use crate::broker::storage::find_message;
 use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::subscription;
-use queen_core::delivery::ack::{AckResult, Status};
+use queen_core::delivery::ack::{AckResult, INVALID_LEASE, Status};
+use queen_core::id;
 
 pub const NO_CONSUMER: &str = "consumer not found";
 pub const NO_PARTITION: &str = "partition not found";
@@ -36,11 +39,40 @@ pub fn apply(
     acks: &[Ack<'_>],
 ) -> Result<Vec<AckResult>> {
     activity::note_use(consumer.tables, consumer.queue, consumer.group.gid);
-    match position {
-        Position::Unread => Ok(vec![refused(NO_CONSUMER); acks.len()]),
-        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks),
-        Position::Parallel(_) => parallel::acks(consumer, lease, acks),
+    let mut results = match position {
+        Position::Unread => vec![refused(NO_CONSUMER); acks.len()],
+        Position::Ordered(cursor) => ordered::acks(consumer, cursor, lease, acks)?,
+        Position::Parallel(_) => parallel::acks(consumer, lease, acks)?,
+    };
+    for (result, ack) in results.iter_mut().zip(acks) {
+        if let (Some(lease), Some(INVALID_LEASE), Status::Completed) = (lease, result.error, ack.status) {
+            // The refusal stands even if the message is damaged.
+            result.noop = is_settled(consumer, lease, ack.transaction_id).unwrap_or(false);
+        }
     }
+    Ok(results)
+}
+
+/// Returns the name of the group that has got this lease, even if that has ended.
+pub fn former_holder(tables: &Tables, lease: u128) -> Option<String> {
+    subscription::by_gid(tables, id::cursor_of_lease(lease).0).map(|group| group.name)
+}
+
+/// Returns whether the group has settled the message with this key that a lease which has ended may have had.
+fn is_settled(consumer: &Consumer<'_>, lease: u128, key: &str) -> Result<bool> {
+    let (tables, pid) = (consumer.tables, consumer.partition.pid);
+    let is_own = former_holder(tables, lease).is_some_and(|name| name == consumer.group.name);
+    let Some(popped_at) = id::unix_micros(lease).filter(|_| is_own).map(clock::from_unix) else { return Ok(false) };
+    let is_settled = |offset| matches!(consumer.state_of(offset), State::Settled);
+    let mut has_settled = find_message::former_owner(tables, pid, key).is_some_and(is_settled);
+    for found in find_message::find(tables, pid, key)? {
+        if is_settled(found.offset) {
+            has_settled = true;
+        } else if found.created_at <= popped_at {
+            return Ok(false);
+        }
+    }
+    Ok(has_settled)
 }
 
 pub fn apply_one(consumer: &Consumer<'_>, lease: Option<u128>, ack: Ack<'_>) -> Result<AckResult> {

@@ -35,7 +35,8 @@ pub fn settle_by_lease(
         return Ok(refused(acks::NO_PARTITION));
     };
     let holder = lease.and_then(|lease| group_of(tables, partition.pid, lease));
-    let result = match &holder.or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE)) {
+    let former = || subscription::find(tables, queue.qid, &acks::former_holder(tables, lease?)?);
+    let result = match &holder.or_else(former).or_else(|| subscription::find(tables, queue.qid, QUEUE_MODE)) {
         Some(group) => acks::apply_one(&Consumer { tables, queue: &queue, partition: &partition, group }, lease, ack)?,
         None => refused(acks::NO_CONSUMER),
     };

@@ -123,7 +123,17 @@ fn find_outside(consumer: &Consumer<'_>, cursor: &Cursor, after: i64, transactio
     // Without a lease, the group may acknowledge any later message. With one, only those that conflation has skipped.
     let free = if cursor.lease.is_none() { i64::MAX } else { after };
     let above = found.iter().map(|f| f.offset).find(|&offset| offset > cursor.committed && offset <= free);
-    let below = found.iter().map(|f| f.offset).find(|&offset| offset <= cursor.committed);
+    let former = find_message::former_owner(consumer.tables, cursor.pid, transaction_id);
+    let is_settled = |offset: &i64| *offset <= cursor.committed;
+    let below = found.iter().map(|f| f.offset).find(is_settled).or(former.filter(is_settled));
+    // If the key was settled before, this may be a repeat. It must not complete a message that nobody has processed.
+    let may_be_processed = |&offset: &i64| {
+        cursor.deliveries.attempts_of(offset) > 0
+            && cursor.retries == 0
+            && cursor.not_before.is_none()
+            && cursor.lease.is_none()
+    };
+    let above = above.filter(|offset| below.or(former).is_none() || may_be_processed(offset));
     Ok(above.or(below).map_or(AckedOffset::NotFound, AckedOffset::At))
 }
 

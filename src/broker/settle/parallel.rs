@@ -198,7 +198,9 @@ pub(super) fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
 /// Answers a consumer that acknowledges a message which it has not leased.
 fn result_of_other(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Result<AckResult> {
     let found = find_message::find(consumer.tables, consumer.partition.pid, ack.transaction_id)?;
-    Ok(match found.iter().any(|found| matches!(consumer.state_of(found.offset), State::Settled)) {
+    let former = find_message::former_owner(consumer.tables, consumer.partition.pid, ack.transaction_id);
+    let mut offsets = found.iter().map(|found| found.offset).chain(former);
+    Ok(match offsets.any(|offset| matches!(consumer.state_of(offset), State::Settled)) {
         true if ack.status == Status::Completed => AckResult { success: true, noop: true, ..AckResult::default() },
         true => refused(ALREADY_COMMITTED),
         false => refused(UNRESOLVABLE),

@@ -77,3 +77,8 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
 pub fn duplicate(tables: &Tables, pid: i64, wanted: &str, since: i64) -> Result<Option<Found>> {
     Ok(find(tables, pid, wanted)?.into_iter().find(|f| f.created_at >= since))
 }
+
+/// Returns the offset of the last settled message whose unique key was used again, so that [`find`] misses it.
+pub fn former_owner(tables: &Tables, pid: i64, key: &str) -> Option<i64> {
+    transaction_id::last_given_up(tables, pid, transaction_hash(key))
+}
