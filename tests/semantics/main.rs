@@ -5,6 +5,7 @@
 mod cancel_by_id;
 mod dlq_reopen_and_stop;
 mod group_start;
+mod poison;
 mod push_checks;
 mod repeated_acks;
 mod support;

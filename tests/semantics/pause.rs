@@ -196,8 +196,10 @@ async fn undeliverable_messages_count_towards_an_automatic_pause() {
     let db = Db::new().await;
     db.configure("q", r#"{"autoPauseCount": 2, "maxDeliveries": 1}"#).await;
     db.push("q", "a b c").await;
-    db.pop("'q', 'g', batch => 2, subscription_mode => 'all'").await;
-    db.expire_leases().await;
+    for _ in 0..2 {
+        db.pop("'q', 'g', subscription_mode => 'all'").await;
+        db.expire_leases().await;
+    }
     assert_eq!(db.pop_all("'q', 'g'").await, "c");
     assert!(pause_state(&db, "g").await.starts_with("t|2 dead letters"));
 }

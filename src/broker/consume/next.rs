@@ -93,8 +93,11 @@ impl Next {
         // A short batch does not prove that the queue is empty: messages of an expired lease are delivered one by one,
         // and a concurrency or rate limit also shortens batches.
         let limits = queue.options.concurrency_limits();
-        let may_be_cut_short =
-            first.attempt > 1 || limits.group > 0 || limits.partition > 0 || queue.options.rate_limit > 0;
+        let may_be_cut_short = first.attempt > 1
+            || queue.options.is_last_delivery(first.attempt)
+            || limits.group > 0
+            || limits.partition > 0
+            || queue.options.rate_limit > 0;
         if delivered >= i64::from(self.batch) || may_be_cut_short {
             // The queue may have more messages, and pushes wake nobody else while one consumer gathers.
             waiters::wake_consumer(first.partition.qid, &self.group);

@@ -10,6 +10,7 @@ use crate::pg::clock;
 use crate::pg::index_scan::Visibility;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::segment;
+use queen_core::id::is_shared_lease;
 
 pub(super) fn claim(
     consumer: &Consumer<'_>,
@@ -28,6 +29,10 @@ pub(super) fn claim(
     let former_end = cursor.hinted_at();
     if cursor.retries > 0 && segment::trimmed(tables, cursor.pid) >= cursor.failing_offset(group.conflation) {
         cursor.forget_failures();
+    }
+    if let Some(expired) = cursor.lease.as_ref().filter(|_| consumer.queue.options.max_deliveries > 0) {
+        let untried = if is_shared_lease(expired.id) { cursor.committed } else { expired.batch_end } + 1;
+        cursor.deliveries.suspect(untried, expired.batch_end);
     }
     let mut range = Range {
         failures: cursor.retries,
@@ -78,6 +83,10 @@ pub(super) fn claim(
     // An open push may rely on the existing hint instead of writing its own.
     let is_growing = || segment::tail(tables, cursor.pid, Visibility::IncludingUncommitted).offset > cursor.committed;
     read.map(|_| match delayed_until {
+        // A suspect keeps its place in line, so that it comes first in one of the next pops.
+        Some(time) if time <= now && cursor.deliveries.is_suspect(cursor.committed + 1) => {
+            Claim::nothing(Revisit::Soon)
+        }
         Some(time) => Claim::nothing(Revisit::At(time)),
         None if !matches!(found_by, FoundBy::Name) && is_growing() => Claim::nothing(Revisit::Soon),
         None => Claim::nothing(Revisit::Never),
@@ -94,11 +103,16 @@ fn lease(
     store: impl FnOnce(&mut Cursor, i64),
 ) -> Batch {
     let (attempt, failures) = (cursor.deliveries.record(found.first, found.last), cursor.retries);
-    cursor.lease = request.lease(consumer, found.last, now);
+    let has_company = found.last > found.first;
+    cursor.lease = request.lease(consumer, &found, attempt, has_company, now);
     match &cursor.lease {
         Some(lease) => {
             // This moves the cursor past messages that retention has deleted.
             cursor.committed = found.leased_after;
+            // One failure returns the whole batch, which must not die with it.
+            if consumer.queue.options.is_last_delivery(attempt) && has_company {
+                cursor.deliveries.suspect(found.first, found.last);
+            }
             last_lease::record(lease.id, LeasedFrom::OneOrdered { gid: cursor.gid, pid: cursor.pid });
         }
         None => cursor.skip_to(found.last),

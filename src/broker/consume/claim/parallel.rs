@@ -13,6 +13,7 @@ use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery, Due};
 use crate::tables::segment;
 use queen_core::delivery::delivery_counts::DeliveryCounts;
+use queen_core::id::is_shared_lease;
 use std::cell::Cell;
 
 pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &mut ClaimRequest) -> Result<Claim> {
@@ -32,6 +33,7 @@ pub(super) fn claim(consumer: &Consumer<'_>, held: HeldReceived<'_>, request: &m
         batches: Vec::new(),
         has_more: free <= 0,
         is_alone: false,
+        has_several_due: false,
         not_before: None,
         key_error: None,
     };
@@ -87,6 +89,8 @@ struct Pop<'a, 'h> {
     has_more: bool,
     /// Whether the pop has a message of an expired lease, and so takes no other from this partition.
     is_alone: bool,
+    /// Whether several deliveries are due that can come together.
+    has_several_due: bool,
     /// The time until which the next new message is delayed.
     not_before: Option<i64>,
     /// Invalid keys fail the whole pop, unlike damage, which only postpones its messages.
@@ -157,11 +161,14 @@ impl Pop<'_, '_> {
             self.now = clock::now();
             due = self.find_due();
         }
+        self.has_several_due = due.deliveries.iter().filter(|one| one.lease.is_none()).count() > 1;
         let mut has_read_in_vain = false;
         for delivery in due.deliveries {
             // After a lease has expired, its messages come one at a time, because one may have crashed the consumer.
             let has_expired = delivery.lease.is_some();
-            let must_wait = self.is_complete() || (has_expired && !self.batches.is_empty());
+            let has_others = !self.batches.is_empty()
+                || (self.request.lease_id.is_some() && self.consumer.queue.options.max_deliveries > 0);
+            let must_wait = self.is_complete() || (has_expired && has_others);
             if must_wait || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {
                 self.has_more = true;
                 continue;
@@ -185,7 +192,10 @@ impl Pop<'_, '_> {
 
     /// Delivers the messages of `delivery` up to the offset `upto`, and returns the rest, which may be empty.
     fn deliver_again(&mut self, delivery: &Delivery, upto: i64) -> Delivery {
-        let counts = DeliveryCounts::of_range(delivery.last, delivery.attempts);
+        let mut counts = DeliveryCounts::of_range(delivery.last, delivery.attempts);
+        if let Some(expired) = delivery.lease {
+            counts.suspect(if is_shared_lease(expired) { delivery.first } else { delivery.last + 1 }, delivery.last);
+        }
         let mut range = Range {
             failures: delivery.failures,
             failing_since: delivery.failing_since,
@@ -219,7 +229,8 @@ impl Pop<'_, '_> {
     /// Leases messages, whose counts before this pop are those of `state`.
     fn add(&mut self, found: Messages, state: &Delivery) {
         let attempts = state.attempts.saturating_add(1);
-        let lease = self.request.lease(self.consumer, found.last, self.now);
+        let has_company = found.last > found.first || (self.has_several_due && !self.request.budget.is_spent());
+        let lease = self.request.lease(self.consumer, &found, attempts, has_company, self.now);
         let popped =
             Delivery { due_at: self.now, first: found.first, last: found.last, lease: None, attempts, ..*state };
         if let Some(lease) = &lease {

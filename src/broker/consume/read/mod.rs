@@ -32,10 +32,12 @@ pub struct Budget {
     /// Whether only the pop's first message may exceed `bytes`. Otherwise, all messages of its last segment may.
     exact_bytes: bool,
     has_messages: bool,
-    /// Whether the pop has left a message because of its size.
+    /// Whether the pop takes no more: it has left a message because of its size, or has one that must come alone.
     is_full: bool,
     /// The keys that the pop has leased, or `None` if they cannot be confused.
     pub keys: Option<LeaseKeys>,
+    /// Whether the pop acknowledges its messages itself.
+    pub is_unleased: bool,
     pub caller: StatementSnapshot,
     /// The commits of the claimed messages. The pop waits for them when it has unlocked the position.
     pub unflushed: Unflushed,
@@ -54,6 +56,7 @@ impl Budget {
             has_messages: false,
             is_full: false,
             keys: None,
+            is_unleased: false,
             caller: StatementSnapshot::SEES_ALL,
             unflushed: Unflushed::default(),
             has_met_overlap: false,
@@ -62,6 +65,14 @@ impl Budget {
 
     pub fn is_spent(&self) -> bool {
         self.messages <= 0 || self.bytes == 0 || self.is_full
+    }
+
+    pub fn close(&mut self) {
+        self.is_full = true;
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.is_full
     }
 
     /// Lowers `messages` to `limit` for a while. Returns the number that the caller must add again.
@@ -224,6 +235,15 @@ impl<'a> Reader<'a> {
                 Next::Stop => return Ok(Deliverable::Later(self.now)),
             }
         };
+        // One message of an expired lease may have crashed its consumer, so each comes alone.
+        if self.consumer.queue.options.max_deliveries > 0 && range.counts.is_suspect(found.first) && !budget.is_unleased
+        {
+            if budget.has_messages {
+                return Ok(Deliverable::Later(self.now));
+            }
+            found.narrow(found.first, found.first);
+            budget.close();
+        }
         // End the batch before a repeated transaction id, which an acknowledgment could not tell from the first.
         if let Some(keys) = &mut budget.keys {
             let mut repeats = found.segments.iter().map(|one| one.first_repeat(pid, found.first, found.last, keys));

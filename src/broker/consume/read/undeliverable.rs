@@ -89,7 +89,8 @@ impl Reader<'_> {
             }
         }
         let deliveries = range.counts.attempts_of(offset);
-        (options.max_deliveries > 0 && deliveries >= options.max_deliveries).then_some(Cause::Deliveries(deliveries))
+        (options.is_last_delivery(deliveries) && !range.counts.is_untried(offset))
+            .then_some(Cause::Deliveries(deliveries))
     }
 
     fn file(&self, range: &mut Range<'_>, offset: i64, cause: Cause) -> Result<()> {

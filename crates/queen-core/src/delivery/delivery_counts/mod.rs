@@ -8,6 +8,7 @@
 pub const MAX_RANGES: usize = 16;
 
 const RANGE_BYTES: usize = 12;
+const SUSPECTS_BYTES: usize = 16;
 
 /// Delivery counts of one consumer group in one partition.
 ///
@@ -15,6 +16,15 @@ const RANGE_BYTES: usize = 12;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeliveryCounts {
     ranges: Vec<Range>,
+    suspects: Option<Suspects>,
+}
+
+/// Messages of which one may crash its consumer, so that they come one at a time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Suspects {
+    /// Those before this offset have come alone.
+    untried: i64,
+    last: i64,
 }
 
 /// A range of offsets with the same delivery count. The range begins after the previous one, and includes the offset
@@ -28,7 +38,23 @@ struct Range {
 impl DeliveryCounts {
     /// Creates delivery counts in which all messages up to and including `end` were delivered `count` times.
     pub fn of_range(end: i64, count: i32) -> Self {
-        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() } }
+        Self { ranges: if count > 0 { vec![Range { end, count }] } else { Vec::new() }, suspects: None }
+    }
+
+    /// Lets the unsettled messages up to `last` come one at a time. Those from `untried` on were last delivered with others.
+    pub fn suspect(&mut self, untried: i64, last: i64) {
+        let last = self.suspects.map_or(last, |known| known.last.max(last));
+        self.suspects = Some(Suspects { untried, last });
+    }
+
+    /// Returns whether the message must come alone.
+    pub fn is_suspect(&self, offset: i64) -> bool {
+        self.suspects.is_some_and(|suspects| offset <= suspects.last)
+    }
+
+    /// Returns whether the message must come alone once, before it may be called poison.
+    pub fn is_untried(&self, offset: i64) -> bool {
+        self.suspects.is_some_and(|Suspects { untried, last }| (untried..=last).contains(&offset))
     }
 
     /// Counts a delivery of the offsets `first` to `end`. Returns how often `first` has been delivered, including this
@@ -54,6 +80,9 @@ impl DeliveryCounts {
             ranges.remove(ranges.len() - 2);
         }
         self.ranges = ranges;
+        if let Some(suspects) = &mut self.suspects {
+            suspects.untried = suspects.untried.max(end.saturating_add(1));
+        }
         self.ranges.first().map_or(1, |range| range.count)
     }
 
@@ -63,6 +92,9 @@ impl DeliveryCounts {
             range.count -= 1;
         }
         self.ranges.retain(|range| range.count > 0);
+        let has_counts = !self.ranges.is_empty();
+        self.suspects =
+            self.suspects.filter(|_| has_counts).map(|all| Suspects { untried: all.untried.min(end), ..all });
         self.ranges.dedup_by(|later, earlier| {
             let is_same = later.count == earlier.count;
             if is_same {
@@ -90,20 +122,24 @@ impl DeliveryCounts {
     /// Removes the counts of all offsets up to and including `committed`.
     pub fn advance(&mut self, committed: i64) {
         self.ranges.retain(|range| range.end > committed);
+        self.suspects.take_if(|suspects| suspects.last <= committed || self.ranges.is_empty());
     }
 
     /// Removes all counts, because the lease was completed, or the cursor was set to another offset.
     pub fn clear(&mut self) {
-        self.ranges.clear();
+        *self = Self::default();
     }
 
     /// Returns the counts as bytes for the database: for each range, the end as i64 and the count as i32,
-    /// little-endian.
+    /// little-endian. Then the two offsets of the suspects, if there are any.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.ranges.len() * RANGE_BYTES);
         for range in &self.ranges {
             bytes.extend_from_slice(&range.end.to_le_bytes());
             bytes.extend_from_slice(&range.count.to_le_bytes());
+        }
+        if let Some(Suspects { untried, last }) = self.suspects.filter(|_| !bytes.is_empty()) {
+            bytes.extend([untried, last].map(i64::to_le_bytes).as_flattened());
         }
         bytes
     }
@@ -111,6 +147,13 @@ impl DeliveryCounts {
     /// Reads the counts that [`Self::to_bytes`] has written. If the bytes are invalid, returns empty counts, because
     /// damaged counts must not prevent deliveries.
     pub fn from_bytes(bytes: &[u8]) -> Self {
+        let (bytes, suspects) = match bytes.split_last_chunk::<SUSPECTS_BYTES>() {
+            Some((ranges, offsets)) if !ranges.is_empty() && ranges.len().is_multiple_of(RANGE_BYTES) => {
+                let [untried, last] = [0, 1].map(|n| i64::from_le_bytes(offsets.as_chunks().0[n]));
+                (ranges, Some(Suspects { untried, last }))
+            }
+            _ => (bytes, None),
+        };
         let (ranges, rest) = bytes.as_chunks::<RANGE_BYTES>();
         let ranges: Vec<Range> = ranges
             .iter()
@@ -123,7 +166,7 @@ impl DeliveryCounts {
             && ranges.len() <= MAX_RANGES
             && ranges.is_sorted_by(|a, b| a.end < b.end && a.count > b.count)
             && ranges.last().is_none_or(|range| range.count >= 1);
-        if is_valid { Self { ranges } } else { Self::default() }
+        if is_valid { Self { ranges, suspects } } else { Self::default() }
     }
 }
 
