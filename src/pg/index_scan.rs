@@ -4,6 +4,7 @@
 use crate::pg::datum::Value;
 use crate::pg::row::{Origin, Row};
 use crate::pg::scan_state::ScanState;
+use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Table;
 use crate::pg::{clock, transaction};
 use pgrx::pg_sys::{self, Datum};
@@ -25,6 +26,8 @@ pub enum Visibility {
     /// The scan returns rows that were committed when it began, and rows of this transaction. `LatestSnapshot` scans
     /// are slower than `CommittedNow` scans, but never miss a row that another transaction is replacing.
     LatestSnapshot,
+    /// The scan returns only rows whose deletion this statement does not see. Their values in TOAST may be gone.
+    DeletedSince(StatementSnapshot),
 }
 
 /// A condition on an indexed column, which restricts an index scan.
@@ -111,14 +114,23 @@ impl LatestSnapshot {
 
     /// Returns whether the snapshot sees the row in this tuple slot. The page of the row in `slot` must be pinned.
     unsafe fn sees(&self, slot: *mut pg_sys::TupleTableSlot) -> bool {
-        // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`.
-        unsafe {
-            let slot = slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
-            pg_sys::LockBuffer((*slot).buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
-            let seen = pg_sys::HeapTupleSatisfiesVisibility((*slot).base.tuple, self.0, (*slot).buffer);
-            pg_sys::LockBuffer((*slot).buffer, pg_sys::BUFFER_LOCK_UNLOCK as i32);
-            seen
-        }
+        // SAFETY: the snapshot is registered, and the page is locked.
+        unsafe { with_page_locked(slot, |row, page| pg_sys::HeapTupleSatisfiesVisibility(row, self.0, page)) }
+    }
+}
+
+/// Calls `judge` with the row in this tuple slot, and with its page, which must be pinned.
+unsafe fn with_page_locked(
+    slot: *mut pg_sys::TupleTableSlot,
+    judge: impl FnOnce(pg_sys::HeapTuple, pg_sys::Buffer) -> bool,
+) -> bool {
+    // SAFETY: the tuple slots of heap tables are of the type `BufferHeapTupleTableSlot`.
+    unsafe {
+        let slot = slot.cast::<pg_sys::BufferHeapTupleTableSlot>();
+        pg_sys::LockBuffer((*slot).buffer, pg_sys::BUFFER_LOCK_SHARE as i32);
+        let verdict = judge((*slot).base.tuple, (*slot).buffer);
+        pg_sys::LockBuffer((*slot).buffer, pg_sys::BUFFER_LOCK_UNLOCK as i32);
+        verdict
     }
 }
 
@@ -182,7 +194,7 @@ impl<'t> Scan<'t> {
         state.snapshot.snapshot_type = match visibility {
             Visibility::CommittedNow => pg_sys::SnapshotType::SNAPSHOT_SELF,
             Visibility::IncludingUncommitted => pg_sys::SnapshotType::SNAPSHOT_DIRTY,
-            Visibility::LatestSnapshot => pg_sys::SnapshotType::SNAPSHOT_ANY,
+            Visibility::LatestSnapshot | Visibility::DeletedSince(_) => pg_sys::SnapshotType::SNAPSHOT_ANY,
         };
         // SAFETY: `index_rescan` copies the scan keys, and their values belong to the current memory context, which
         // lives longer than the scan.
@@ -233,7 +245,13 @@ impl<'t> Scan<'t> {
                 if !pg_sys::index_getnext_slot(state.desc, direction, state.slot) {
                     return None;
                 }
-                if self.snapshot.as_ref().is_none_or(|snapshot| snapshot.sees(state.slot)) {
+                let is_wanted = match self.visibility {
+                    Visibility::DeletedSince(caller) => {
+                        with_page_locked(state.slot, |row, _| caller.misses_deletion((*row).t_data))
+                    }
+                    _ => self.snapshot.as_ref().is_none_or(|snapshot| snapshot.sees(state.slot)),
+                };
+                if is_wanted {
                     break;
                 }
             }

@@ -36,13 +36,16 @@ pub enum Lock {
 }
 
 /// Which transaction has written a row.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Origin {
     xmin: pg_sys::TransactionId,
     flags: u16,
 }
 
 impl Origin {
+    /// Of a row that is not stored. Every snapshot sees it.
+    pub const NONE: Self = Self { xmin: pg_sys::TransactionId::FROZEN, flags: pg_sys::HEAP_XMIN_FROZEN as u16 };
+
     /// # Safety
     /// `header` must point to a row of a pinned page.
     pub(super) unsafe fn of(header: pg_sys::HeapTupleHeader) -> Self {

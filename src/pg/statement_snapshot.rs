@@ -12,7 +12,7 @@ static HAS_EARLIER_STATEMENT: AtomicBool = AtomicBool::new(true);
 static mut NEXT_HOOK: pg_sys::ExecutorEnd_hook_type = None;
 
 /// The snapshot of the calling statement. It is valid until the SQL function returns or commits.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct StatementSnapshot(Option<pg_sys::Snapshot>);
 
 impl StatementSnapshot {
@@ -34,7 +34,38 @@ impl StatementSnapshot {
 
     /// Returns whether the statement sees what the writer of a committed or own row has written.
     pub fn sees(self, origin: Origin) -> bool {
-        let (Some(snapshot), Some(xid)) = (self.0, origin.writer()) else { return true };
+        origin.writer().is_none_or(|xid| self.sees_transaction(xid))
+    }
+
+    /// Returns whether a transaction has ended since the statement began. Otherwise it sees all that is committed.
+    pub fn is_outdated(self) -> bool {
+        let Some(snapshot) = self.0 else { return false };
+        // SAFETY: both snapshots are valid until the next one is taken. Below one `xmax`, running transactions only get fewer.
+        unsafe {
+            let latest = pg_sys::GetLatestSnapshot();
+            ((*latest).xmax, (*latest).xcnt) != ((*snapshot).xmax, (*snapshot).xcnt)
+        }
+    }
+
+    /// Returns whether a transaction that the statement does not see has deleted the row, or is doing so.
+    ///
+    /// # Safety
+    /// `header` must point to a row of a locked page.
+    pub(super) unsafe fn misses_deletion(self, header: pg_sys::HeapTupleHeader) -> bool {
+        const NOT_DELETED: u32 = pg_sys::HEAP_XMAX_INVALID | pg_sys::HEAP_XMAX_LOCK_ONLY;
+        // SAFETY: the caller guarantees the pointer.
+        unsafe {
+            let flags = u32::from((*header).t_infomask);
+            let deleter = || match flags & pg_sys::HEAP_XMAX_IS_MULTI {
+                0 => (*header).t_choice.t_heap.t_xmax,
+                _ => pg_sys::HeapTupleGetUpdateXid(header),
+            };
+            flags & NOT_DELETED == 0 && !self.sees_transaction(deleter())
+        }
+    }
+
+    fn sees_transaction(self, xid: pg_sys::TransactionId) -> bool {
+        let Some(snapshot) = self.0 else { return true };
         // SAFETY: the snapshot stays active during the call of the SQL function.
         unsafe { !pg_sys::XidInMVCCSnapshot(xid, snapshot) || pg_sys::TransactionIdIsCurrentTransactionId(xid) }
     }

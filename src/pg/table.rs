@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 24],
+    slots: [OnceCell<RefCell<Table>>; 25],
 }
 
 macro_rules! tables {
@@ -438,5 +438,6 @@ impl Tables {
         21 watched_job;
         22 start_offset;
         23 first_poll;
+        24 duplicate_commit;
     }
 }

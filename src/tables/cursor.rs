@@ -8,7 +8,7 @@
 use crate::pg::advisory_lock::{Guard, Resource};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::{partition, subscription};
@@ -40,6 +40,7 @@ pub struct Cursor {
     /// delivery hint that a cursor refers to may no longer exist, because another transaction may have replaced or
     /// deleted it.
     pub hint_at: Option<i64>,
+    pub origin: Origin,
     /// Position of the cursor's row in the table, or `None` if the cursor is not stored yet.
     tid: Option<Tid>,
     /// The lease id for the index that finds cursors by lease, or `None` if there is no lease or the lease id already
@@ -61,6 +62,7 @@ impl Cursor {
             failing_since: None,
             not_before: None,
             hint_at: None,
+            origin: Origin::NONE,
             tid: None,
             indexed_lease: None,
         }
@@ -159,6 +161,7 @@ fn from_row(row: &Row<'_>) -> Cursor {
         not_before: row.opt_int8(10),
         hint_at: row.opt_int8(11),
         tid: Some(row.tid),
+        origin: row.origin,
         indexed_lease: row.opt_uuid(12),
     }
 }

@@ -5,7 +5,7 @@
 use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Key, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::pg::table::{Table, Tables};
 use crate::tables::scan_starts::{BoundedScan, MAX_WRITE_DELAY, Scanned};
 use crate::tables::{partition, subscription};
@@ -43,6 +43,7 @@ pub struct Delivery {
     pub is_own: bool,
     /// Physical position of the delivery's table row, or `None` if the delivery is not stored yet.
     pub tid: Option<Tid>,
+    pub origin: Origin,
 }
 
 impl Delivery {
@@ -61,6 +62,7 @@ impl Delivery {
             failing_since: None,
             is_own: false,
             tid: None,
+            origin: Origin::NONE,
         }
     }
 
@@ -108,6 +110,7 @@ fn from_row(row: &Row<'_>) -> Delivery {
         failing_since: row.opt_int8(9),
         is_own: false,
         tid: Some(row.tid),
+        origin: row.origin,
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::pg::clock;
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Tables;
 use crate::tables::delivery::{self, BY_LEASE, BY_PARTITION, Delivery};
 use crate::tables::scan_starts::MAX_REMEMBERED;
@@ -81,19 +82,24 @@ impl Leases {
     /// Returns how many of `wanted` messages fit within `limit`, or [`Full`] if none does. Messages whose pop or
     /// acknowledgment is not committed yet count as leased.
     pub fn room(self, tables: &Tables, limit: i32, wanted: i64) -> Result<i64, Full> {
+        self.room_for(tables, limit, wanted, StatementSnapshot::SEES_ALL)
+    }
+
+    /// Like [`Self::room`]. Messages also count if `caller` does not see their acknowledgment.
+    pub fn room_for(self, tables: &Tables, limit: i32, wanted: i64, caller: StatementSnapshot) -> Result<i64, Full> {
         let (start, mut old) = SEEN.with_borrow_mut(|seen| seen.remove(&self)).unwrap_or_default();
         let now = clock::now();
         let start = start.begin(now);
         let from = first_lease_at(start.from);
         old.truncate(old.partition_point(|row| row.lease < from));
-        let new = self.read(tables, (!start.is_full()).then_some((from, u128::MAX)), now);
+        let new = self.read(tables, (!start.is_full()).then_some((from, u128::MAX)), now, caller);
 
         let messages = |rows: &[Row]| rows.iter().map(|row| row.last - row.first + 1).sum::<i64>();
         let mut free = i64::from(limit) - messages(&old) - messages(&new);
         let (mut rows, mut unchecked) = (Vec::new(), &old[..]);
         while free < wanted.max(1) && !unchecked.is_empty() {
             let (run, rest) = unchecked.split_at(run_length(unchecked));
-            let left = self.read(tables, Some((run[0].lease, run[run.len() - 1].lease)), now);
+            let left = self.read(tables, Some((run[0].lease, run[run.len() - 1].lease)), now, caller);
             free += messages(run) - messages(&left);
             rows.extend(left);
             unchecked = rest;
@@ -116,12 +122,16 @@ impl Leases {
     }
 
     /// Reads the running leases whose ids lie between the two of `ids`, or all of them.
-    fn read(self, tables: &Tables, ids: Option<(u128, u128)>, now: i64) -> Vec<Row> {
+    fn read(self, tables: &Tables, ids: Option<(u128, u128)>, now: i64, caller: StatementSnapshot) -> Vec<Row> {
         let table = tables.delivery().borrow();
         let gid = Value::Int8(self.gid);
         let mut rows = Vec::new();
         // A scan without a snapshot may miss a lease that is being renewed, and one with it misses uncommitted leases.
-        for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot] {
+        let unseen = Visibility::DeletedSince(caller);
+        for visibility in [Visibility::IncludingUncommitted, Visibility::LatestSnapshot, unseen] {
+            if visibility == unseen && !caller.is_outdated() {
+                break;
+            }
             let mut next = match (ids, self.pid) {
                 (Some((from, upto)), pid) => {
                     let from = cmp(1, Compare::GreaterOrEqual, Value::Uuid(from));
@@ -140,7 +150,7 @@ impl Leases {
                         Some(scan.then(BY_PARTITION, &[eq(1, gid), cmp(2, Compare::Greater, Value::Int8(found.pid))]));
                     continue;
                 };
-                let is_open = is_own || scan.in_progress().is_some();
+                let is_open = visibility == unseen || is_own || scan.in_progress().is_some();
                 if is_open || due_at > now {
                     rows.push(Row { lease, pid, first, last, end: (!is_open).then_some(due_at) });
                 }

@@ -12,6 +12,7 @@ pub mod delivery_hint;
 pub mod discard_request;
 pub mod dlq_event;
 pub mod dlq_tally;
+pub mod duplicate_commit;
 pub mod failed_attempt;
 pub mod first_poll;
 pub mod first_wait;

@@ -5,7 +5,7 @@
 use crate::pg::advisory_lock::{Resource, lock};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::pg::spi;
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
@@ -22,18 +22,19 @@ pub struct Newest {
     /// The other open transaction that has written the row, if any.
     pub other: Option<InProgress>,
     pub tid: Tid,
+    pub origin: Origin,
 }
 
 impl Newest {
-    fn of(scan: &Scan<'_>, (received, tid): (Received, Tid)) -> Newest {
+    fn of(scan: &Scan<'_>, (received, tid, origin): (Received, Tid, Origin)) -> Newest {
         let other = scan.in_progress().filter(|other| matches!(other, InProgress::Insert(_)));
-        Newest { received, writer: scan.writer(), other, tid }
+        Newest { received, writer: scan.writer(), other, tid, origin }
     }
 }
 
-fn from_row(row: &Row<'_>) -> (Received, Tid) {
+fn from_row(row: &Row<'_>) -> (Received, Tid, Origin) {
     let taken = row.opt_bytes(4).map(Received::taken_from_bytes).unwrap_or_default();
-    (Received { row: row.int8(2), upto: row.int8(3), taken }, row.tid)
+    (Received { row: row.int8(2), upto: row.int8(3), taken }, row.tid, row.origin)
 }
 
 fn scan_from(table: &Table, gid: i64, pid: i64, from: i64, visibility: Visibility) -> Scan<'_> {

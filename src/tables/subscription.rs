@@ -4,7 +4,7 @@ use crate::pg::advisory_lock::{Resource, lock, share};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{InProgress, Visibility, eq};
 use crate::pg::invalidation::list_changed;
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
@@ -61,6 +61,8 @@ pub struct Subscription {
     pub conflation: bool,
     /// Whether the group is paused. Pops of a paused group return no messages.
     pub paused: bool,
+    /// The writer of the row, if the group was ever paused.
+    pub resumed_by: Origin,
 }
 
 fn from_row(row: &Row<'_>) -> Subscription {
@@ -73,6 +75,7 @@ fn from_row(row: &Row<'_>) -> Subscription {
         starts_with_new: row.int8(5) != BEGINNING && row.bytes(4) == b"new",
         conflation: row.bool(7),
         paused: row.opt_int8(8).is_some(),
+        resumed_by: row.opt_int8(10).map_or(Origin::NONE, |_| row.origin),
     }
 }
 
@@ -199,8 +202,17 @@ pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Su
         Start::New => clock::now(),
     };
     let (name, starts_with_new) = (name.to_owned(), start.is_new());
-    let subscription =
-        Subscription { gid, qid, name, registered, start_at, starts_with_new, conflation, paused: false };
+    let subscription = Subscription {
+        gid,
+        qid,
+        name,
+        registered,
+        start_at,
+        starts_with_new,
+        conflation,
+        paused: false,
+        resumed_by: Origin::NONE,
+    };
     insert(tables, &subscription, &OtherColumns::new(start.mode()));
     subscription
 }

@@ -83,3 +83,69 @@ async fn a_lease_is_completed_in_all_its_partitions_while_it_is_renewed() {
         .await;
     }
 }
+
+const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+const IS_DRAINED: &str = "SELECT total_lag = 0 FROM queen.consumer_groups";
+
+#[tokio::test]
+async fn a_job_sees_the_last_change_of_its_row() {
+    for (level, parallel) in LEVELS.into_iter().flat_map(|level| [(level, "all"), (level, "none")]) {
+        let (db, admin) = open(parallel).await;
+        admin.run("CREATE TABLE t (id int PRIMARY KEY, version int); CREATE TABLE seen (LIKE t)").await;
+        let consume = format!(
+            "BEGIN ISOLATION LEVEL {level}; INSERT INTO seen SELECT m.payload::int, t.version
+               FROM queen.pop('q', auto_ack => true) m LEFT JOIN t ON t.id = m.payload::int; COMMIT"
+        );
+        beside(&db, &consume, async {
+            for id in 0..tries(1000) {
+                let push = format!("SELECT queen.push('q', '{id}', transaction_id => '{id}', unique_until => 'started')");
+                admin.run(&format!("BEGIN; INSERT INTO t VALUES ({id}, 1); {push}; COMMIT; UPDATE t SET version = 2 WHERE id = {id}; {push}")).await;
+            }
+            admin.wait_for(IS_DRAINED).await;
+        })
+        .await;
+        assert_eq!(
+            admin.number("SELECT count(*) FROM (TABLE t EXCEPT TABLE seen) missed").await,
+            0,
+            "{level} {parallel}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_message_sees_the_work_of_the_one_before_it() {
+    for level in LEVELS {
+        let (db, admin) = open("none").await;
+        admin.run("CREATE TABLE orders (id int PRIMARY KEY, is_paid bool)").await;
+        admin
+            .run(&format!("SELECT queen.push('q', to_jsonb(n)) FROM generate_series(0, {} - 1) n", 2 * tries(1500)))
+            .await;
+        let consume = format!(
+            "BEGIN ISOLATION LEVEL {level};
+             WITH m AS MATERIALIZED (SELECT payload::int AS n, queen.ack_lease(lease_id) FROM queen.pop('q')),
+                  created AS (INSERT INTO orders SELECT n / 2, false FROM m WHERE n % 2 = 0)
+             UPDATE orders SET is_paid = true FROM m WHERE id = n / 2 AND n % 2 = 1; COMMIT"
+        );
+        beside(&db, &consume, admin.wait_for(IS_DRAINED)).await;
+        assert_eq!(admin.number("SELECT count(*) FROM orders WHERE is_paid").await, tries(1500), "{level}");
+    }
+}
+
+#[tokio::test]
+async fn a_steady_stream_of_duplicates_keeps_no_job_from_its_consumer() {
+    for parallel in ["all", "none"] {
+        let (db, admin) = open(parallel).await;
+        let consumer = Session::open(shared_cluster(), &db).await;
+        let push = "SELECT queen.push('q', '1', transaction_id => 'hot', unique_until => 'started')";
+        admin.run(push).await;
+        // A duplicate commits after each pop has begun.
+        for expected in [0, 1] {
+            admin.run("SELECT pg_advisory_lock(1)").await;
+            let pop = "SELECT 1 FROM queen.pop('q', batch => (SELECT 9 FROM pg_advisory_xact_lock(1)))";
+            let (popping, _) = consumer.start_and_watch(&admin, pop).await;
+            admin.run(push).await;
+            admin.run("SELECT pg_advisory_unlock(1)").await;
+            assert_eq!(popping.result().await.len(), expected, "{parallel}");
+        }
+    }
+}

@@ -16,6 +16,7 @@ const BOUNDS: &[(&str, &str)] = &[
     ("rate_window", "the pops of one ratePeriodSeconds"),
     ("start_offset", "with its group or partition"),
     ("first_poll", "with the last subscription of its group"),
+    ("duplicate_commit", "housekeeping, once all snapshots see the row"),
     ("first_wait", "groupIdleSeconds, or drop_consumer_group"),
     ("worker_report worker_claim", "housekeeping deletes those of workers that are gone"),
     ("dead_letter_record dlq_tally dlq_tally_filed", "dlq_delete_row and dlq_purge; housekeeping merges the counts"),

@@ -26,6 +26,9 @@ def fill_undumped(db, facts):
         db.push("limited", "Default", "over the limit", 2)
         db.rows("SELECT queen.nack(%s, 'resting', 'later', delay => '6 days')", db.pop("limited", "g")[0]["lease_id"])
 
+        for _ in range(2):
+            db.rows("SELECT queen.push('unique', '1', transaction_id => 'k', unique_until => 'started')")
+
         db.configure("watched", groupIdleSeconds=2_000_000_000)
         db.pop("watched", "g")
 

@@ -21,8 +21,8 @@ use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
-    compatible_release, dlq_tally, failed_attempt, first_poll, group_activity, group_offsets, queue, rate_window,
-    worker_claim, worker_report,
+    compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets, queue,
+    rate_window, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -239,6 +239,7 @@ const TIDY: [fn() -> i64; 6] = [
     || {
         rate_window::remove_unused(&Tables::default());
         merge_counters();
+        duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         worker_report::remove_old();
         worker_claim::remove_old();

@@ -5,7 +5,7 @@ use super::ordered::{self, HeldCursor};
 use super::{Consumer, Outlook, RECHECK, Redeliveries};
 use crate::pg::advisory_lock::{Guard, Resource, lock, share};
 use crate::pg::index_scan::{InProgress, Visibility};
-use crate::pg::row::{IfLocked, Lock, Tid};
+use crate::pg::row::{IfLocked, Lock, Origin, Tid};
 use crate::pg::table::Tables;
 use crate::pg::{clock, turn};
 use crate::tables::cursor::{self, Cursor};
@@ -24,6 +24,8 @@ pub struct HeldReceived<'a> {
     pub received: Received,
     /// The ranges whose pop was rolled back. They stay in `received` for the next pop unless this one takes them back.
     pub rolled_back: Vec<(i64, i64)>,
+    /// The seek that has set the position, if no pop has moved it since.
+    pub moved_by: Origin,
     /// For the group's first parallel pop: the ordered cursor that it replaces, and [`allow_first_pop`]'s lock.
     first: Option<Box<(HeldCursor, Guard)>>,
     replaced: Vec<Tid>,
@@ -41,6 +43,7 @@ impl<'a> HeldReceived<'a> {
             consumer: *consumer,
             received: Received::starting_after(-1),
             rolled_back: Vec::new(),
+            moved_by: Origin::NONE,
             first: None,
             replaced: Vec::new(),
             _locks,
@@ -55,6 +58,9 @@ impl<'a> HeldReceived<'a> {
 
     fn continue_after(&mut self, newest: &Newest) {
         let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
+        if newest.received.taken.is_empty() && newest.received.row > 1 && newest.writer == Writer::Committed {
+            self.moved_by = newest.origin;
+        }
         self.replaced.extend((newest.writer != Writer::Running).then_some(newest.tid));
         (self.received, self.rolled_back) = newest.received.next(|row| {
             if row == newest.received.row {

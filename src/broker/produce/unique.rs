@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::tables::partition::Partition;
 use crate::tables::queue::Queue;
-use crate::tables::{segment, subscription, transaction_id};
+use crate::tables::{duplicate_commit, segment, subscription, transaction_id};
 use queen_core::headers;
 use queen_core::segment::transaction_hash;
 
@@ -74,7 +74,12 @@ fn first_original(
             Caller::Push | Caller::Append(TransactionPhase::Running) => waits(),
             Caller::Append(TransactionPhase::Preparing) => false,
             Caller::Append(TransactionPhase::Committing) => {
-                waits() && readers.all.iter().all(|reader| reader.hold_back(offset)) && waits()
+                let is_free = || waits() && !duplicate_commit::is_wanted(tables, partition.pid, offset);
+                let is_dropped = is_free() && readers.all.iter().all(|reader| reader.hold_back(offset)) && is_free();
+                if is_dropped {
+                    duplicate_commit::insert(tables, partition.pid, offset);
+                }
+                is_dropped
             }
         };
         if is_duplicate {

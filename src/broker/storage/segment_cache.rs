@@ -58,6 +58,19 @@ impl ClaimedSegment {
         }
     }
 
+    /// Returns whether the producer has chosen the transaction id of a message at the offsets `first..=last`.
+    pub fn has_keys(&self, first: i64, last: i64) -> bool {
+        let mut places = (self.base.max(first)..=self.end.min(last)).map(|offset| (offset - self.base) as usize);
+        match &self.content {
+            Content::Stored(stored) => {
+                stored.parse().is_ok_and(|parsed| places.any(|i| parsed.hash(i).is_some_and(|hash| hash != 0)))
+            }
+            Content::Decoded(frames) => {
+                places.any(|i| frames.get(i).is_some_and(|frame| frame.transaction_id.is_some()))
+            }
+        }
+    }
+
     /// Adds the transaction ids at the offsets `first..=last` to `keys`, and stops at the first offset that repeats one.
     pub fn first_repeat(&self, pid: i64, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
         let mut offsets = self.base.max(first)..=self.end.min(last);

@@ -51,7 +51,7 @@ impl ClaimRequest {
         if self.lease_id.is_some_and(|lease| !lease_count::may_grow(lease)) {
             return Err(Full { until: None });
         }
-        Leases { gid, pid, purpose: Purpose::Pop }.room(tables, limit, self.budget.messages)
+        Leases { gid, pid, purpose: Purpose::Pop }.room_for(tables, limit, self.budget.messages, self.budget.caller)
     }
 
     /// Returns the lease for a delivery of `found`, or `None` if the pop acknowledges them itself. The id encodes the pop's
@@ -168,7 +168,14 @@ pub fn claim(consumer: &Consumer<'_>, request: &mut ClaimRequest, found_by: Foun
     };
     let shares_limit = !request.auto_ack && consumer.limits().any(|(pid, _)| pid.is_none());
     let _turn = shares_limit.then(|| Guard::exclusive(Resource::Concurrency(consumer.group.gid), IfLocked::Wait));
+    // The consumer must see the commit that has made its message the next one, or has let the group go on.
+    let caller = request.budget.caller;
+    if !caller.sees(consumer.group.resumed_by) {
+        return Ok(Claim::nothing(Revisit::Soon));
+    }
     match consumer.lock_for_pop(skips) {
+        Some(Locked::Ordered(held)) if !caller.sees(held.cursor.origin) => Ok(Claim::nothing(Revisit::Soon)),
+        Some(Locked::Parallel(held)) if !caller.sees(held.moved_by) => Ok(Claim::nothing(Revisit::Soon)),
         Some(Locked::Ordered(mut held)) => ordered::claim(consumer, &mut held.cursor, request, found_by),
         Some(Locked::Parallel(held)) => parallel::claim(consumer, held, request),
         None => Ok(Claim::nothing(Revisit::Soon)),

@@ -156,8 +156,10 @@ impl Pop<'_, '_> {
     /// delivery hint must stay while one is due. Returns whether to read on, because rows that it read held only deleted,
     /// delayed or undeliverable messages.
     fn deliver_due(&mut self, mut due: Due) -> bool {
-        let (tables, (gid, pid)) = (self.consumer.tables, self.consumer.ids());
-        if split::would_hide_rest(&due.deliveries, self.request.budget.messages) && split::run_worker(gid, pid) {
+        let (tables, caller) = (self.consumer.tables, self.request.budget.caller);
+        if split::would_hide_rest(&due.deliveries, self.request.budget.messages)
+            && split::run_worker(tables, self.consumer.ids(), caller)
+        {
             self.now = clock::now();
             due = self.find_due();
         }
@@ -168,7 +170,8 @@ impl Pop<'_, '_> {
             let has_expired = delivery.lease.is_some();
             let has_others = !self.batches.is_empty()
                 || (self.request.lease_id.is_some() && self.consumer.queue.options.max_deliveries > 0);
-            let must_wait = self.is_complete() || (has_expired && has_others);
+            let must_wait =
+                self.is_complete() || (has_expired && has_others) || !split::is_return_seen(&delivery, caller);
             if must_wait || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {
                 self.has_more = true;
                 continue;

@@ -4,10 +4,12 @@
 //! job would hold up all messages that were returned with it. A background worker can commit the split at once.
 
 use crate::pg::row::{IfLocked, Lock};
+use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Tables;
 use crate::pg::worker::Worker;
 use crate::pg::{clock, database, transaction};
 use crate::tables::delivery::{self, Delivery};
+use std::cell::RefCell;
 
 /// Maximum number of rows that one worker reads, and of single messages that it writes.
 const MAX_ROWS: usize = 1000;
@@ -22,9 +24,29 @@ pub(super) fn would_hide_rest(due: &[Delivery], mut wanted: i64) -> bool {
     due.iter().any(is_cut) && transaction::may_stay_open()
 }
 
+thread_local! {
+    /// The deliveries that this backend has seen before its last split, and when that has ended.
+    static SPLIT: RefCell<(Vec<Delivery>, i64)> = RefCell::default();
+}
+
 /// Runs [`in_worker`], and waits for it. Returns `false` if PostgreSQL has no worker to spare.
-pub(super) fn run_worker(gid: i64, pid: i64) -> bool {
-    Worker::start("queen_splitter", database::current(), &format!("{gid} {pid}")).map(Worker::wait).is_some()
+pub(super) fn run_worker(tables: &Tables, (gid, pid): (i64, i64), caller: StatementSnapshot) -> bool {
+    let mut seen = delivery::due(tables, gid, pid, clock::now(), MAX_ROWS).deliveries;
+    seen.retain(|delivery| is_return_seen(delivery, caller));
+    let has_run =
+        Worker::start("queen_splitter", database::current(), &format!("{gid} {pid}")).map(Worker::wait).is_some();
+    SPLIT.set((seen, clock::now()));
+    has_run
+}
+
+/// Returns whether the caller sees the commit that has given these messages back. No commit lets a lease expire, and that
+/// of a split does not count.
+pub(super) fn is_return_seen(part: &Delivery, caller: StatementSnapshot) -> bool {
+    let state = |one: &Delivery| (one.gid, one.pid, one.attempts, one.failures, one.deferrals);
+    let has_part = |whole: &Delivery| whole.contains(part.first) && state(whole) == state(part);
+    part.lease.is_some()
+        || caller.sees(part.origin)
+        || SPLIT.with_borrow(|(seen, ended_at)| part.due_at <= *ended_at && seen.iter().any(has_part))
 }
 
 /// `ids` are those of the group and the partition, with a space between them.

@@ -11,7 +11,7 @@ use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
 use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::tables::overlap::{self, Gap};
-use crate::tables::segment;
+use crate::tables::{duplicate_commit, segment};
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::lease_keys::LeaseKeys;
 use std::cell::LazyCell;
@@ -235,6 +235,13 @@ impl<'a> Reader<'a> {
                 Next::Stop => return Ok(Deliverable::Later(self.now)),
             }
         };
+        if let Some(offset) = self.first_with_unseen_duplicate(&found, budget.caller) {
+            if offset <= found.first {
+                duplicate_commit::want(self.consumer.tables, pid, offset);
+                return Ok(Deliverable::Uncommitted(self.now));
+            }
+            found.narrow(found.first, offset - 1);
+        }
         // One message of an expired lease may have crashed its consumer, so each comes alone.
         if self.consumer.queue.options.max_deliveries > 0 && range.counts.is_suspect(found.first) && !budget.is_unleased
         {
@@ -260,6 +267,14 @@ impl<'a> Reader<'a> {
         budget.bytes = budget.bytes.saturating_sub(found.bytes);
         budget.has_messages = true;
         Ok(Deliverable::Messages(found))
+    }
+
+    fn first_with_unseen_duplicate(&self, found: &Messages, caller: StatementSnapshot) -> Option<i64> {
+        let (Consumer { tables, partition, .. }, first, last) = (*self.consumer, found.leased_after + 1, found.last);
+        let may_have_keys =
+            || first < found.first || found.segments.iter().any(|segment| segment.has_keys(first, last));
+        (caller.is_outdated() && may_have_keys())
+            .then(|| duplicate_commit::first_unseen(tables, partition.pid, first, last, caller))?
     }
 
     /// Reads segments in order until the pop has enough.

@@ -1,0 +1,51 @@
+//! Stores which transactions have dropped a duplicate of a message that is unique until it starts. Its consumer must see
+//! their changes. A row says so by its writer alone.
+
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::spi;
+use crate::pg::statement_snapshot::StatementSnapshot;
+use crate::pg::table::Tables;
+
+const DROPPED: Value<'_> = Value::Bool(false);
+const WANTED: Value<'_> = Value::Bool(true);
+
+fn keys(pid: i64, offset: i64, kind: Value<'static>) -> [Key<'static>; 3] {
+    [eq(1, Value::Int8(pid)), eq(2, Value::Int8(offset)), eq(3, kind)]
+}
+
+pub fn insert(tables: &Tables, pid: i64, offset: i64) {
+    tables.duplicate_commit().borrow().insert(&[Value::Int8(pid), Value::Int8(offset), DROPPED]);
+}
+
+/// Returns the first offset in `first..=last` with a duplicate that the caller does not see.
+pub fn first_unseen(tables: &Tables, pid: i64, first: i64, last: i64, caller: StatementSnapshot) -> Option<i64> {
+    let table = tables.duplicate_commit().borrow();
+    let keys = [
+        eq(1, Value::Int8(pid)),
+        cmp(2, Compare::GreaterOrEqual, Value::Int8(first)),
+        cmp(2, Compare::LessOrEqual, Value::Int8(last)),
+        eq(3, DROPPED),
+    ];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let mut rows = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(1), row.origin)));
+    rows.find(|&(_, origin)| !caller.sees(origin)).map(|(offset, _)| offset)
+}
+
+/// Makes the message count as started. A steady stream of duplicates would otherwise keep every pop from taking it.
+pub fn want(tables: &Tables, pid: i64, offset: i64) {
+    tables.duplicate_commit().borrow().insert(&[Value::Int8(pid), Value::Int8(offset), WANTED]);
+}
+
+pub fn is_wanted(tables: &Tables, pid: i64, offset: i64) -> bool {
+    let table = tables.duplicate_commit().borrow();
+    table.scan(0, &keys(pid, offset, WANTED), Visibility::IncludingUncommitted).forward().is_some()
+}
+
+/// Deletes the rows whose writers every snapshot sees.
+pub fn remove_seen() {
+    let statement = "DELETE FROM queen.duplicate_commit WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.duplicate_commit \
+        WHERE age(xmin) > (SELECT max(age(backend_xmin)) FROM pg_stat_activity WHERE datname = current_database()) \
+        FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting old duplicates", statement, &[]);
+}
