@@ -1,8 +1,7 @@
 //! Pushes, acknowledges, schedules and cancels messages in one call: either all operations succeed, or none has an
 //! effect.
 
-use crate::broker::produce::append::append;
-use crate::broker::produce::message::TransactionPhase;
+use crate::broker::produce::pending::append_behind;
 use crate::broker::produce::push;
 use crate::broker::produce::timer::{self, Applied};
 use crate::broker::settle::ack_batch::settle_all;
@@ -109,7 +108,7 @@ fn run_operations(
             results.push((*position, Done::Acknowledged { transaction_id, dlq: result.dlq }));
         }
     }
-    let pushed = append(&tables, &pushes, TransactionPhase::Running)?;
+    let pushed = append_behind(&tables, &pushes)?;
     let mut message_ids = HashSet::new();
     for ((position, push), pushed) in push_positions.into_iter().zip(pushes).zip(pushed) {
         let repeated = !message_ids.insert(pushed.message_id);

@@ -50,4 +50,4 @@ mod varlena;
 pub mod waiters;
 pub mod worker;
 pub mod worker_times;
-mod xact;
+pub mod xact;

@@ -2,11 +2,17 @@
 #![allow(unsafe_code)]
 
 use pgrx::pg_sys;
+use queen_core::secrets::file_cipher::FileCipher;
 
 const SEEK_SET: i32 = 0;
+/// How much is encrypted at once.
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// A rollback deletes the file, and the value must not be used after that. Before a commit, call [`TempFile::close`].
-pub struct TempFile(*mut pg_sys::BufFile);
+pub struct TempFile {
+    file: *mut pg_sys::BufFile,
+    cipher: Option<Box<FileCipher>>,
+}
 
 impl TempFile {
     /// Returns whether a file of this size leaves half of `temp_file_limit` to the session's other files.
@@ -15,7 +21,7 @@ impl TempFile {
         u64::try_from(unsafe { pg_sys::temp_file_limit }).ok().is_none_or(|kilobytes| bytes <= kilobytes * 512)
     }
 
-    pub fn create() -> Self {
+    pub fn create(cipher: Option<FileCipher>) -> Self {
         // SAFETY: a transaction is running. After an error, PostgreSQL resets both variables itself.
         unsafe {
             let before = (pg_sys::CurrentMemoryContext, pg_sys::CurrentResourceOwner);
@@ -23,16 +29,24 @@ impl TempFile {
             pg_sys::CurrentResourceOwner = pg_sys::TopTransactionResourceOwner;
             let file = pg_sys::BufFileCreateTemp(false);
             (pg_sys::CurrentMemoryContext, pg_sys::CurrentResourceOwner) = before;
-            Self(file)
+            Self { file, cipher: cipher.map(Box::new) }
         }
     }
 
     /// Writes `parts` one behind the other. `position` must not lie beyond the end of the file.
-    pub fn write(&mut self, position: u64, parts: &[&[u8]]) {
+    pub fn write(&mut self, mut position: u64, parts: &[&[u8]]) {
         self.seek(position);
-        for part in parts {
+        self.cipher.iter_mut().for_each(|cipher| cipher.begin_write(position));
+        let mut encrypted = Vec::new();
+        for mut part in parts.iter().flat_map(|part| part.chunks(CHUNK_BYTES)) {
+            if let Some(cipher) = &self.cipher {
+                part.clone_into(&mut encrypted);
+                cipher.apply(position, &mut encrypted);
+                part = &encrypted;
+            }
+            position += part.len() as u64;
             // SAFETY: the file is open, and PostgreSQL only reads the bytes.
-            unsafe { pg_sys::BufFileWrite(self.0, part.as_ptr().cast_mut().cast(), part.len()) };
+            unsafe { pg_sys::BufFileWrite(self.file, part.as_ptr().cast_mut().cast(), part.len()) };
         }
         // Empty the buffer, so that a full disk fails this call and not a later one.
         self.seek(0);
@@ -41,20 +55,21 @@ impl TempFile {
     pub fn read(&mut self, position: u64, into: &mut [u8]) {
         self.seek(position);
         // SAFETY: the file is open, and `into` has room for the bytes.
-        if unsafe { pg_sys::BufFileRead(self.0, into.as_mut_ptr().cast(), into.len()) } != into.len() {
+        if unsafe { pg_sys::BufFileRead(self.file, into.as_mut_ptr().cast(), into.len()) } != into.len() {
             pgrx::error!("the temporary file with the transaction's pushes is too short");
         }
+        self.cipher.iter().for_each(|cipher| cipher.apply(position, into));
     }
 
     fn seek(&mut self, position: u64) {
         // SAFETY: the file is open. PostgreSQL finds the part of the file that has the position.
-        if unsafe { pg_sys::BufFileSeek(self.0, 0, position as _, SEEK_SET) } != 0 {
+        if unsafe { pg_sys::BufFileSeek(self.file, 0, position as _, SEEK_SET) } != 0 {
             pgrx::error!("cannot seek in the temporary file with the transaction's pushes");
         }
     }
 
     pub fn close(self) {
         // SAFETY: the file is open, and this takes the only pointer to it.
-        unsafe { pg_sys::BufFileClose(self.0) }
+        unsafe { pg_sys::BufFileClose(self.file) }
     }
 }

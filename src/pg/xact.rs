@@ -16,6 +16,11 @@ pub fn old_snapshot() -> bool {
     unsafe { pg_sys::XactIsoLevel >= pg_sys::XACT_REPEATABLE_READ as i32 }
 }
 
+pub fn is_serializable() -> bool {
+    // SAFETY: `XactIsoLevel` is a global variable of this process, which has only one thread.
+    unsafe { pg_sys::XactIsoLevel == pg_sys::XACT_SERIALIZABLE as i32 }
+}
+
 /// Waits until another transaction has ended. If two wait for each other, PostgreSQL detects the deadlock.
 pub(super) fn wait_for(xid: pg_sys::TransactionId) {
     // SAFETY: `XactLockTableWait` accepts null for the table and the row, which it uses only in error messages.

@@ -443,3 +443,15 @@ pub fn defer_locked(timer: &Timer, due_at: i64, error: &str) {
     let statement = "UPDATE queen.timer SET deliver_at = $2, due_at = $2, last_error = $3 WHERE ctid = $1::tid";
     spi::execute("deferring a timer", statement, &[timer.tid.as_str().into(), spi::time(due_at), error.into()]);
 }
+
+/// The `last_error` of a timer whose partition was locked, in any language of the server.
+pub const LOCKED: &str = "canceling statement due to lock timeout";
+
+/// Returns whether the partition's first late timer waits only for a lock, whatever the transaction's snapshot.
+pub fn waits_for_lock(tenant: u128, queue: &str, partition: &str) -> bool {
+    let statement = "SELECT last_error FROM queen.timer WHERE tenant::text || queue || chr(10) || partition = $1 \
+                     AND due_at > deliver_at ORDER BY deliver_at LIMIT 1";
+    let place = format!("{}{queue}\n{partition}", id::format(tenant));
+    spi::first_row_now("looking for a late timer", statement, &[&place])
+        .is_some_and(|[error]| error.as_deref() == Some(LOCKED))
+}

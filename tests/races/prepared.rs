@@ -76,3 +76,28 @@ async fn pops_and_acks_do_not_wait_for_a_prepared_transaction() {
     assert_eq!(found.len(), 1, "the prepared message is found although the partition was empty before");
     assert_eq!((found[0].offset, found[0].transaction_id.as_str()), (1, "later"));
 }
+
+#[tokio::test]
+async fn a_prepare_leaves_the_partition_to_the_timers_that_wait_for_it() {
+    let cluster = queen_tests::Cluster::start_with(&[("queen.background_worker", "on"), ("queen.fire_timers", "off")]);
+    let db = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &db).await;
+    session
+        .run(r#"SET queen.fire_timers = on; SELECT queen.configure('q', '{"parallel": "all"}'), queen.push('q', '0')"#)
+        .await;
+    session.wait_for("SELECT count(*) > 0 FROM pg_stat_activity WHERE backend_type = 'queen launcher' AND wait_event = 'Extension'").await;
+    let prepare =
+        async |n: i32| session.run(&format!("BEGIN; SELECT queen.push('q', '{n}'); PREPARE TRANSACTION '{n}'")).await;
+    prepare(1).await;
+    prepare(2).await;
+    session.run("COMMIT PREPARED '2'").await;
+    session.run("UPDATE queen.timer SET deliver_at = now() - interval '1 h'").await;
+    session.run("CALL queen.run_timers(0)").await;
+    assert_eq!(session.one("SELECT last_error IS NOT NULL AND due_at <= now() + '1 s' FROM queen.timer").await, "t");
+    session.run("COMMIT PREPARED '1'").await;
+    prepare(3).await;
+    session.wait_for("SELECT due_at < now() FROM queen.timer").await;
+    session.run("CALL queen.run_timers(0)").await;
+    assert_eq!(session.number("SELECT count(*) FROM queen.messages('q')").await, 3);
+    session.run("COMMIT PREPARED '3'").await;
+}

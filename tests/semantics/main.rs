@@ -7,6 +7,7 @@ mod dlq_reopen_and_stop;
 mod group_start;
 mod poison;
 mod push_checks;
+mod push_order;
 mod repeated_acks;
 mod support;
 

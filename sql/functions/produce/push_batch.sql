@@ -4,6 +4,8 @@
 -- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
 -- several calls can.
 --
+-- The transaction's earlier pushes to these partitions are stored first, so the order of the calls is kept.
+--
 -- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
 --
 -- Arguments:

@@ -13,8 +13,8 @@
 //!   setting `queen.actor` or, if it is not set, by their PostgreSQL login.
 
 use crate::broker::dead_letters::file::{Replayable, replayable_payload};
-use crate::broker::produce::append::append;
-use crate::broker::produce::message::{Push, TransactionPhase};
+use crate::broker::produce::message::Push;
+use crate::broker::produce::pending::append_behind;
 use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
@@ -169,7 +169,7 @@ impl Prepared {
 pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> {
     let (pushes, results): (Vec<_>, Vec<_>) =
         replays.iter_mut().filter_map(|one| Some((one.push.take()?, &mut one.replayed))).unzip();
-    for (pushed, replayed) in append(tables, &pushes, TransactionPhase::Running)?.into_iter().zip(results) {
+    for (pushed, replayed) in append_behind(tables, &pushes)?.into_iter().zip(results) {
         (replayed.duplicate, replayed.partition_id) = (pushed.duplicate, pushed.partition_id);
         (replayed.message_id, replayed.offset) = (pushed.message_id, pushed.offset);
     }

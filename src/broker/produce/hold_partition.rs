@@ -4,9 +4,10 @@ use crate::broker::produce::message::{Push, Pushed};
 use crate::pg::append_offers::{self, Offer};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
-use crate::pg::{clock, commit_durability, transaction, turn};
+use crate::pg::{clock, commit_durability, transaction, turn, xact};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
+use crate::tables::timer;
 use std::cell::Cell;
 
 /// What to do while another transaction has the partition.
@@ -31,6 +32,14 @@ pub enum Hold {
 pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBusy<'_, '_>) -> Hold {
     if turn::has(partition.pid) {
         return Hold::Held;
+    }
+    // Prepared transactions that follow each other closely would keep the timers out for ever. Serializable ones
+    // that read the timers would make each other fail.
+    if matches!(if_busy, IfBusy::GiveUp)
+        && !xact::is_serializable()
+        && timer::waits_for_lock(queue.tenant, &queue.name, &partition.name)
+    {
+        return Hold::Busy;
     }
     let if_locked = if matches!(if_busy, IfBusy::GiveUp) { IfLocked::Skip } else { IfLocked::Wait };
     if queue.options.appends_overlap(&partition.name) {

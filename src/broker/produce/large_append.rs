@@ -18,13 +18,16 @@ const RUN_BYTES: u64 = 256 << 10;
 /// The number of partitions that are created or locked together.
 const PARTITIONS_PER_STEP: usize = 1000;
 
-/// Calls `append_part` with all pushes of a range of the log, in the order of their partitions.
+/// Calls `append_part` with all pushes of these ranges of the log, in the order of their partitions.
 pub fn in_parts(
     with_log: WithLog<'_>,
-    range: Range<u64>,
+    ranges: &[Range<u64>],
     mut append_part: impl FnMut(&Tables, &[Push<'_>]) -> Result<()>,
 ) -> Result<()> {
-    let (mut runs, holds_pops_back) = sorted_runs(with_log, range);
+    let (mut runs, mut holds_pops_back) = (Sorter::new(), false);
+    for range in ranges {
+        holds_pops_back |= add_runs(with_log, range, &mut runs);
+    }
     prepare(with_log, &mut runs, Preparation::Create)?;
     if holds_pops_back {
         prepare(with_log, &mut runs, Preparation::Hold)?;
@@ -42,9 +45,9 @@ pub fn in_parts(
     append(&mut part)
 }
 
-/// Returns the runs, each as its destination and its range, and whether a push has [`UniqueUntil::Started`].
-fn sorted_runs(with_log: WithLog<'_>, Range { start, end }: Range<u64>) -> (Sorter, bool) {
-    let (mut runs, mut holds_pops_back) = (Sorter::new(), false);
+/// Adds the runs, each as its destination and its range. Returns whether a push has [`UniqueUntil::Started`].
+fn add_runs(with_log: WithLog<'_>, &Range { start, end }: &Range<u64>, runs: &mut Sorter) -> bool {
+    let mut holds_pops_back = false;
     let mut add = |destination: &[u8], run: &Range<u64>| {
         if !run.is_empty() {
             runs.add(&[destination, &run.start.to_be_bytes(), &run.end.to_be_bytes()].concat());
@@ -71,7 +74,7 @@ fn sorted_runs(with_log: WithLog<'_>, Range { start, end }: Range<u64>) -> (Sort
         });
     }
     add(&destination, &run);
-    (runs, holds_pops_back)
+    holds_pops_back
 }
 
 fn destination_of(run: &[u8]) -> &[u8] {

@@ -9,6 +9,7 @@ pub mod message;
 pub mod pending;
 mod prepared;
 pub mod push;
+mod push_index;
 mod push_log;
 pub mod timer;
 pub mod unique;

@@ -1,8 +1,9 @@
 //! Keeps a transaction's pushes until it commits. Until then they lock no partition, and a rollback has nothing to undo.
 
-use crate::broker::produce::append::{append, append_part, forget_first_offsets};
+use crate::broker::produce::append::{Preparation, append, append_part, forget_first_offsets, prepare};
 use crate::broker::produce::large_append;
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
+use crate::broker::produce::push_index::PushIndex;
 use crate::broker::produce::push_log::{self, PushLog};
 use crate::error::Result;
 use crate::pg::table::Tables;
@@ -12,6 +13,7 @@ use crate::tables::watched_job;
 use foldhash::HashMap;
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 /// Number of message ids reserved at once for a partition, so that messages stored together get consecutive ids.
 const RESERVED_IDS: u64 = 1 << 20;
@@ -37,6 +39,9 @@ struct Pending {
     reserved: HashMap<Destination, Ids>,
     /// The position of the first push with each hash of a destination and a deduplication key.
     keys: HashMap<u64, u64>,
+    /// The hashes that were added within a savepoint, in order, so that a rollback visits only its own.
+    recent_keys: Vec<u64>,
+    index: PushIndex,
 }
 
 #[derive(Clone, Copy)]
@@ -44,6 +49,7 @@ struct Savepoint {
     level: i32,
     end: u64,
     appended: u64,
+    taken: usize,
 }
 
 impl Pending {
@@ -73,7 +79,12 @@ impl Pending {
     fn note_savepoint(&mut self) {
         let level = nest_level();
         if level > 1 && self.savepoints.last().is_none_or(|last| last.level < level) {
-            self.savepoints.push(Savepoint { level, end: self.log.end(), appended: self.appended });
+            self.savepoints.push(Savepoint {
+                level,
+                end: self.log.end(),
+                appended: self.appended,
+                taken: self.index.taken_count(),
+            });
         }
     }
 
@@ -120,6 +131,9 @@ pub fn add(push: &Push<'_>) -> Added {
         let (id, position) = (p.next_id(push), p.log.end());
         p.log.add(push, id);
         p.keys.extend(new_hash.map(|hash| (hash, position)));
+        if let Some(hash) = new_hash.filter(|_| !p.savepoints.is_empty()) {
+            p.recent_keys.push(hash);
+        }
         Added::Queued(id)
     })
 }
@@ -146,8 +160,9 @@ pub fn contains(tenant: u128, queue: &str, message_id: u128) -> bool {
 /// Returns the payload and the headers of such a message.
 pub fn content(tenant: u128, queue: &str, message_id: u128) -> Option<(String, Option<String>)> {
     PENDING.with_borrow_mut(|p| {
-        let (mut position, mut buffer) = (p.appended, Vec::new());
-        while position < p.log.end() {
+        let near = (p.appended < p.log.end()).then(|| p.index.near_id(&mut p.log, message_id))??;
+        let (mut position, mut buffer) = (near.start.max(p.appended), Vec::new());
+        while position < near.end {
             let (push, next) = p.log.outline(position, &mut buffer);
             if push.id == Some(message_id) && push.tenant == tenant && push.queue == queue {
                 let mut bytes = Vec::new();
@@ -168,6 +183,9 @@ pub fn keep(level: i32) {
         if outer > 1 && p.savepoints.last().is_none_or(|last| last.level < outer) {
             p.savepoints.extend(released.map(|released| Savepoint { level: outer, ..released }));
         }
+        if p.savepoints.is_empty() {
+            p.recent_keys.clear();
+        }
     });
 }
 
@@ -179,11 +197,15 @@ pub fn discard(level: i32) {
     // may not be recognised as a duplicate of a push before the savepoint.
     forget_first_offsets();
     PENDING.with_borrow_mut(|p| {
-        let Some(Savepoint { end, appended, .. }) = p.take_savepoint(level) else { return };
+        let Some(Savepoint { end, appended, taken, .. }) = p.take_savepoint(level) else { return };
         p.appended = appended;
+        p.index.roll_back(end, taken);
         if end < p.log.end() {
             p.log.truncate(end);
-            p.keys.retain(|_, position| *position < end);
+            while let Some(hash) = p.recent_keys.pop_if(|hash| p.keys.get(hash).is_none_or(|&position| position >= end))
+            {
+                p.keys.remove(&hash);
+            }
         }
     });
 }
@@ -195,6 +217,7 @@ pub fn close() {
             p.log.close();
             p.appended = 0;
             p.keys.clear();
+            p.index.clear();
         }
     });
 }
@@ -206,7 +229,8 @@ pub fn clear() {
             p.log.forget();
             (p.appended, p.current) = (0, None);
             p.savepoints.clear();
-            (p.reserved, p.keys) = Default::default();
+            (p.reserved, p.keys, p.recent_keys) = Default::default();
+            p.index.clear();
         }
     });
     forget_first_offsets();
@@ -235,24 +259,13 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     if is_empty() {
         return Ok(0);
     }
-    let (range, in_memory) = PENDING.with_borrow_mut(|p| {
+    let ranges = PENDING.with_borrow_mut(|p| {
         p.note_savepoint();
         let start = std::mem::replace(&mut p.appended, p.log.end());
-        (start..p.appended, p.log.in_memory(start))
+        p.index.rest_of(start..p.appended)
     });
-    let (mut stored, appending) = (0, Appending::begin());
-    match in_memory {
-        Some((bytes, start)) => {
-            let (tables, pushes) = (Tables::default(), push_log::pushes_in(&bytes[start..]));
-            stored = finish(&tables, &pushes, append(&tables, &pushes, phase)?, phase)?;
-        }
-        None => {
-            large_append::in_parts(&|read| PENDING.with_borrow_mut(|p| read(&mut p.log)), range, |tables, pushes| {
-                stored += finish(tables, pushes, append_part(tables, pushes, phase)?, phase)?;
-                Ok(())
-            })?
-        }
-    }
+    let appending = Appending::begin();
+    let stored = append_ranges(&ranges, phase)?;
     // A long import that flushes from time to time needs no file.
     if phase == TransactionPhase::Running
         && !appending.is_nested
@@ -262,6 +275,42 @@ pub fn append_all(phase: TransactionPhase) -> Result<i64> {
     {
         close();
     }
+    Ok(stored)
+}
+
+/// Appends `pushes` at once, behind the pending pushes of their partitions. Those of other partitions stay pending.
+pub fn append_behind(tables: &Tables, pushes: &[Push<'_>]) -> Result<Vec<Pushed>> {
+    if !is_empty() {
+        let earlier: Vec<_> = PENDING.with_borrow_mut(|p| {
+            p.note_savepoint();
+            let taken = p.index.take(&mut p.log, pushes).into_iter();
+            taken.map(|range| range.start.max(p.appended)..range.end).filter(|range| !range.is_empty()).collect()
+        });
+        if !earlier.is_empty() {
+            let _appending = Appending::begin();
+            // Two appends would take the partitions out of order.
+            prepare(tables, pushes, Preparation::Hold)?;
+            append_ranges(&earlier, TransactionPhase::Running)?;
+        }
+    }
+    append(tables, pushes, TransactionPhase::Running)
+}
+
+/// Appends the pushes at these positions of the log, and returns the number of those that are no duplicates.
+fn append_ranges(ranges: &[Range<u64>], phase: TransactionPhase) -> Result<i64> {
+    let Some(first) = ranges.iter().map(|range| range.start).min() else { return Ok(0) };
+    if let Some((bytes, start)) = PENDING.with_borrow(|p| p.log.in_memory(first)) {
+        let at = |position: u64| start + (position - first) as usize;
+        let read = |range: &Range<u64>| push_log::pushes_in(&bytes[at(range.start)..at(range.end)]);
+        let (tables, mut pushes) = (Tables::default(), read(&ranges[0]));
+        ranges[1..].iter().for_each(|range| pushes.extend(read(range)));
+        return finish(&tables, &pushes, append(&tables, &pushes, phase)?, phase);
+    }
+    let mut stored = 0;
+    large_append::in_parts(&|read| PENDING.with_borrow_mut(|p| read(&mut p.log)), ranges, |tables, pushes| {
+        stored += finish(tables, pushes, append_part(tables, pushes, phase)?, phase)?;
+        Ok(())
+    })?;
     Ok(stored)
 }
 

@@ -1,8 +1,7 @@
 //! Checks the messages that clients push, and stores them immediately, or when the transaction commits.
 //! `append.rs` inserts the messages, and `pg/transaction.rs` decides whether the commit waits for the WAL flush.
 
-use crate::broker::produce::append::append;
-use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil};
+use crate::broker::produce::message::{Push, Pushed, UniqueUntil};
 use crate::broker::produce::pending::{self, Added};
 use crate::broker::produce::unique::{self, Caller};
 use crate::broker::storage::{encryption, find_message};
@@ -83,7 +82,7 @@ pub fn push_now<'a>(
         })?);
     }
     check_new_queues(tables, &pushes)?;
-    let results = append(tables, &pushes, TransactionPhase::Running)?;
+    let results = pending::append_behind(tables, &pushes)?;
     Ok(pushes.into_iter().zip(results).collect())
 }
 

@@ -5,7 +5,9 @@
 use crate::broker::produce::message::{Push, UniqueUntil};
 use crate::pg::out_of_memory;
 use crate::pg::temp_file::TempFile;
+use crate::settings;
 use queen_core::options::Interface;
+use queen_core::secrets::file_cipher::FileCipher;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::rc::Rc;
@@ -63,7 +65,7 @@ impl PushLog {
     /// Moves the bytes in memory to the file, and writes `more` behind them.
     fn spill(&mut self, more: &[&[u8]]) {
         let parts: Vec<&[u8]> = std::iter::once(&self.newest[..]).chain(more.iter().copied()).collect();
-        self.file.get_or_insert_with(TempFile::create).write(self.spilled, &parts);
+        self.file.get_or_insert_with(create_file).write(self.spilled, &parts);
         self.spilled += parts.iter().map(|part| part.len() as u64).sum::<u64>();
         Rc::make_mut(&mut self.newest).clear();
     }
@@ -118,6 +120,12 @@ impl PushLog {
             _ => self.newest = Rc::default(),
         }
     }
+}
+
+/// If there are keys, any later push may go to an encrypted queue.
+fn create_file() -> TempFile {
+    let cipher = || FileCipher::random().unwrap_or_else(|| pgrx::error!("the system has no random numbers for a key"));
+    TempFile::create((!settings::key_ring().is_ok_and(|ring| ring.is_empty())).then(cipher))
 }
 
 /// Returns the pushes of whole records.

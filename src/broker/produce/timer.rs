@@ -43,7 +43,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum and maximum pause before retrying a scheduled message that could not be appended, in microseconds. The later
 /// a scheduled message is, the longer queen waits after failing to append it: a message that is 5 seconds late is
-/// retried after 5 seconds.
+/// retried after 5 seconds. After a mere lock timeout, the pause is the shortest.
 const RETRY_PAUSE: (i64, i64) = (1_000_000, 10_000_000);
 
 /// How far ahead SQL can schedule a message unless `queen.timer_horizon_days` is set: ten years.
@@ -347,7 +347,8 @@ fn store_or_postpone(timers: &[Timer]) {
         return;
     }
     let now = clock::now();
-    let pause = (now - first[0].deliver_at).clamp(RETRY_PAUSE.0, RETRY_PAUSE.1);
+    let late_by = if problem == timer::LOCKED { 0 } else { now - first[0].deliver_at };
+    let pause = late_by.clamp(RETRY_PAUSE.0, RETRY_PAUSE.1);
     timer::postpone_locked(timers, now + pause, &names::clean_error_text(&problem));
 }
 
@@ -382,7 +383,10 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
         }
         Ok::<_, crate::error::Error>(())
     });
-    stored.map_err(Failure::into_message)
+    stored.map_err(|failure| match failure {
+        Failure::Raised { sqlstate, .. } if sqlstate == "55P03" => timer::LOCKED.to_owned(),
+        other => other.into_message(),
+    })
 }
 
 /// Returns the payload of the timer with this key. Without its encryption key, it stays encrypted.

@@ -1,5 +1,6 @@
 //! Keeps secrets out of stored data: masking, redaction and encryption.
 
 pub mod envelope;
+pub mod file_cipher;
 pub mod mask;
 pub mod redact;
