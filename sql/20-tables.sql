@@ -78,6 +78,17 @@ CREATE TABLE queen.trimmed (
 ) USING heap;
 CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
 
+-- The messages up to an offset were stored by this time, although they are dated later, because the clock was set back. A
+-- dump does not contain these rows.
+CREATE TABLE queen.stored_time (
+    pid  bigint NOT NULL,
+    upto bigint NOT NULL,
+    at   timestamptz NOT NULL
+) USING heap;
+CREATE INDEX stored_time_idx ON queen.stored_time (pid, upto);
+ALTER TABLE queen.stored_time SET (vacuum_truncate = off);
+ALTER TABLE queen.stored_time REPLICA IDENTITY FULL;
+
 -- One row for each message whose producer has chosen a transaction id. All other messages have their message id as
 -- transaction id.
 CREATE TABLE queen.transaction_id (
@@ -712,7 +723,9 @@ CREATE TABLE queen.maintenance_progress (
     held_so_far text NOT NULL DEFAULT '[]',-- JSON: what groups keep retention from deleting, in the current round
     held       text NOT NULL DEFAULT '[]', -- and in the last one
     audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
-    audit_seq  bigint NOT NULL DEFAULT 0   -- up to here, the audit log has only entries that stay for ever
+    audit_seq  bigint NOT NULL DEFAULT 0,  -- up to here, the audit log has only entries that stay for ever
+    clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
+    server_started_at timestamptz          -- on the server that has started at this time
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 

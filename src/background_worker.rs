@@ -20,7 +20,7 @@ use crate::broker::housekeeping::round;
 use crate::pg::lock_timeout::with_lock_timeout;
 use crate::pg::worker::{self, Worker};
 use crate::pg::worker_times::Work;
-use crate::pg::{extension_version, worker_times};
+use crate::pg::{clock, extension_version, worker_times};
 use crate::settings;
 use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BgWorkerStartTime, SignalWakeFlags};
 use pgrx::pg_sys::{Datum, Oid};
@@ -41,6 +41,8 @@ const STEP: Duration = Duration::from_millis(50);
 const LAUNCHER_RESTART: Duration = Duration::from_secs(5);
 /// Time until the launcher tries again to start a worker if all `max_worker_processes` are in use.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the launcher looks whether the clock was set.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum time between two warnings that all `max_worker_processes` are in use.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum time that [`work_for_pop`] waits for any one lock, which the waiting pop may hold.
@@ -78,6 +80,11 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
     let mut warned_at: Option<Instant> = None;
     loop {
         worker::reload_settings();
+        if clock::step_since_last_call().is_some() {
+            for (database, _) in worker_times::by_due_time() {
+                worker_times::bring_forward(database, Duration::ZERO, Work::Housekeeping);
+            }
+        }
         running.retain(|(_, worker)| worker.is_running());
         let next =
             if settings::background_worker() { start_due_workers(&mut running) } else { Ok(worker_times::LONGEST) };
@@ -90,7 +97,7 @@ pub extern "C-unwind" fn queen_launcher(_argument: Datum) {
             warned_at = Some(Instant::now());
         }
         worker_times::set_lacks_worker_slot(lacks_slot);
-        let sleep = next.unwrap_or(RETRY_INTERVAL);
+        let sleep = next.unwrap_or(RETRY_INTERVAL).min(CLOCK_INTERVAL);
         if !BackgroundWorker::wait_latch(Some(sleep)) {
             // End the process that launches queen's workers with exit status 1, because PostgreSQL does not restart
             // background workers that end with status 0.

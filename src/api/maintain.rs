@@ -34,13 +34,13 @@ arguments! {
 pub fn run_maintenance(call: &Call, args: RunMaintenanceArguments<'_>) -> Result<Datum> {
     call.require_commits("queen.run_maintenance", "Inside a transaction block, call queen.maintain().")?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
-    let end = clock::now() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + i64::from(max_ms) * 1000;
     let mut next = std::time::Duration::ZERO;
     procedure::with_commits(|commits| {
         loop {
             next = commits.background_work(round::step);
             pgrx::check_for_interrupts!();
-            if !next.is_zero() || clock::now() >= end {
+            if !next.is_zero() || clock::steady() >= end {
                 break;
             }
         }

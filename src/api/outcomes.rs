@@ -78,13 +78,13 @@ pub fn wait_job(call: &Call, args: WaitJobArguments<'_>) -> Result<Datum> {
         "Commit the push first, then call queen.wait_job as a statement of its own.",
     )?;
     let question = question(args.queue, args.message_id, args.consumer_group)?;
-    let (began, end) = (clock::now(), end_after(args.timeout_ms)?);
+    let (began, end) = (clock::steady(), end_after(args.timeout_ms)?);
     let stage = procedure::with_commits(|commits| -> Result<Stage> {
         loop {
             let memory = TemporaryContext::new();
             let stage = commits.with_snapshot(|| memory.run(|| job_outcome::of(&Tables::default(), &question)))?.stage;
             drop(memory);
-            let now = clock::now();
+            let now = clock::steady();
             if matches!(stage, Stage::Ended(_) | Stage::Unknown) || now >= end {
                 return Ok(stage);
             }

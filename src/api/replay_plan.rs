@@ -66,14 +66,14 @@ pub fn run_replays(call: &Call, args: RunReplaysArguments<'_>) -> Result<Datum> 
     )?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
     let tenant = arguments::tenant_unless_all(args.all_tenants)?;
-    let end = clock::now() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + i64::from(max_ms) * 1000;
     let (mut handled, mut running) = (0_i64, true);
     procedure::with_commits(|commits| {
         loop {
             let batch = commits.background_work(|| run_due_plan(tenant));
             handled += i64::from(batch.handled);
             running = batch.wait_ms.is_some();
-            let left_ms = (end - clock::now() + 999) / 1000;
+            let left_ms = (end - clock::steady() + 999) / 1000;
             match batch.wait_ms {
                 Some(wait_ms) if left_ms > 0 => {
                     Waiter::new(&[], "").sleep(wait_ms.min(left_ms));

@@ -94,11 +94,11 @@ pub fn run_timers(call: &Call, args: RunTimersArguments<'_>) -> Result<Datum> {
     )?;
     let max_ms = arguments::not_negative(args.max_ms, "max_ms", 1000)?;
     let tenant = arguments::tenant_unless_all(args.all_tenants)?;
-    let end = clock::now() + i64::from(max_ms) * 1000;
+    let end = clock::steady() + i64::from(max_ms) * 1000;
     let next = procedure::with_commits(|commits| {
         loop {
             let next = commits.background_work(|| due_work::run(tenant));
-            if !next.is_zero() || clock::now() >= end {
+            if !next.is_zero() || clock::steady() >= end {
                 return next;
             }
             pgrx::check_for_interrupts!();

@@ -73,7 +73,7 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 
-/// Returns the time at which a wait ends.
+/// Returns the [steady](clock::steady) time at which a wait ends.
 pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<i64> {
-    Ok(clock::now() + i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?) * 1000)
+    Ok(clock::steady() + i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?) * 1000)
 }

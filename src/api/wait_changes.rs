@@ -29,7 +29,7 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
         "Call queen.wait_changes as a statement of its own, outside a transaction block.",
     )?;
     let timeout = arguments::not_negative(args.timeout_ms, "timeout_ms", 30_000)?;
-    let end = clock::now() + i64::from(timeout) * 1000;
+    let end = clock::steady() + i64::from(timeout) * 1000;
     let Some(mut position) = args.since.and_then(LogOffset::parse) else {
         return Ok(respond(call, &LogOffset::end(), None));
     };
@@ -40,7 +40,7 @@ pub fn wait_changes(call: &Call, args: WaitChangesArguments<'_>) -> Result<Datum
                 Changes::Queues(qids) if !qids.is_empty() => return commits.with_snapshot(|| queues_as_json(&qids)),
                 Changes::Queues(_) => {}
             }
-            let left_ms = (end - clock::now() + 999) / 1000;
+            let left_ms = (end - clock::steady() + 999) / 1000;
             if left_ms > 0 {
                 commits.commit();
                 position.sleep(left_ms);

@@ -1,12 +1,19 @@
 //! The work that is due at a time: flows are counted, and timers fire.
 
+use crate::broker::clock_steps;
 use crate::broker::outcomes::flow_counting;
 use crate::broker::produce::timer;
+use crate::pg::clock;
 use crate::settings;
 use std::time::Duration;
 
 /// Does a short part of it in the caller's transaction, for one tenant or all. Returns the time until the next call.
 pub fn run(tenant: Option<u128>) -> Duration {
+    if let step @ Some(_) = clock::step_since_last_call() {
+        clock_steps::notice(step);
+        // That has locked cursors, which must not wait for the partitions of timers.
+        return Duration::ZERO;
+    }
     // Flows come first, because their last jobs become timers, and because timers lock partitions until the commit.
     let flows = settings::fire_timers().then(|| flow_counting::take_turn(tenant)).flatten();
     timer::fire(tenant).min(flows.unwrap_or(Duration::MAX))

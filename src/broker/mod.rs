@@ -1,6 +1,7 @@
 //! The rules for appending, delivering, acknowledging and deleting messages in the database. Broker logic that needs no
 //! database access is in the crate `queen_core`.
 
+pub mod clock_steps;
 pub mod consume;
 pub mod dead_letters;
 pub mod due_work;

@@ -223,7 +223,7 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
     head.store(tag | WAITING, SeqCst);
     s.waiting.fetch_add(1, SeqCst);
     let published = PublishedOffer { shared: &s, head, tag };
-    let until = super::clock::now() + OFFER_TIMEOUT_MS * 1000;
+    let until = super::clock::steady() + OFFER_TIMEOUT_MS * 1000;
     let mut locked = false;
     loop {
         match published.state() {
@@ -250,7 +250,7 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
                 Lock::Gone if published.withdraw() => return Offer::Gone,
                 Lock::Gone => {}
                 // SAFETY: `InterruptPending` is a global variable of this process, which has only one thread.
-                Lock::Busy if unsafe { pg_sys::InterruptPending } != 0 || super::clock::now() > until => {
+                Lock::Busy if unsafe { pg_sys::InterruptPending } != 0 || super::clock::steady() > until => {
                     if published.withdraw() {
                         pgrx::check_for_interrupts!();
                         return Offer::Wait;

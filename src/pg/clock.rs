@@ -12,6 +12,38 @@ pub fn now() -> i64 {
     unsafe { pg_sys::GetCurrentTimestamp() }
 }
 
+/// Returns the microseconds of a clock that is never set. Use it for durations and timeouts. All processes of a machine
+/// share it, but it begins anew with the machine.
+pub fn steady() -> i64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call only fills the struct.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &mut time) };
+    time.tv_sec * 1_000_000 + time.tv_nsec / 1000
+}
+
+/// The smallest change of [`lead`] that counts as a step of the clock.
+pub const MIN_STEP: i64 = 1_000_000;
+
+/// Returns how far [`now`] is ahead of [`steady`]. That changes only if the clock is set, or the machine is suspended.
+pub fn lead() -> i64 {
+    loop {
+        let (before, now) = (steady(), now());
+        // The process may have been stopped between the readings.
+        if steady() - before < MIN_STEP / 100 {
+            return now - before;
+        }
+    }
+}
+
+/// Returns how far the clock has been set forward, or back if negative, since this process last asked.
+pub fn step_since_last_call() -> Option<i64> {
+    thread_local! {
+            static LAST_LEAD: std::cell::Cell<Option<i64>> = const { std::cell::Cell::new(None) };
+    }
+    let lead = lead();
+    LAST_LEAD.replace(Some(lead)).map(|last| lead - last).filter(|step| step.abs() >= MIN_STEP)
+}
+
 /// Converts a PostgreSQL timestamp to Unix microseconds, as used in message ids, or to 0 if it is before 1970.
 pub fn to_unix(micros: i64) -> u64 {
     u64::try_from(micros.saturating_add(EPOCH_SHIFT)).unwrap_or(0)

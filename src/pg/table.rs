@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 25],
+    slots: [OnceCell<RefCell<Table>>; 26],
 }
 
 macro_rules! tables {
@@ -389,9 +389,14 @@ impl Tables {
     /// Locks in advance the tables and indexes needed to store messages, so that DDL commands cannot block a push while
     /// other sessions wait for it to store their messages along with its own. Returns `false` if a trigger could.
     pub fn lock_for_append(&self) -> bool {
-        for written in
-            [self.segment(), self.transaction_id(), self.ready(), self.dropped_duplicate(), self.start_offset()]
-        {
+        for written in [
+            self.segment(),
+            self.transaction_id(),
+            self.ready(),
+            self.dropped_duplicate(),
+            self.start_offset(),
+            self.stored_time(),
+        ] {
             let table = written.borrow();
             // SAFETY: the table is open.
             if unsafe { has_row_triggers(table.rel) } {
@@ -439,5 +444,6 @@ impl Tables {
         22 start_offset;
         23 first_poll;
         24 duplicate_commit;
+        25 stored_time;
     }
 }

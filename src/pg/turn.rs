@@ -162,7 +162,7 @@ struct Pauses {
 impl Pauses {
     /// Sleeps a little longer than the last time. Returns `false` if the wait must end.
     fn sleep(&mut self) -> bool {
-        let now = clock::now();
+        let now = clock::steady();
         let waited = now - *self.began.get_or_insert(now);
         // SAFETY: these variables belong to this process. A signal handler may set the two flags at any time.
         unsafe {

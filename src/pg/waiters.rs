@@ -211,9 +211,9 @@ impl Waiter {
     pub fn sleep(&self, timeout_ms: i64) -> bool {
         let longest = if self.is_registered { MAX_SLEEP_MS } else { UNREGISTERED_SLEEP_MS };
         let timeout = timeout_ms.clamp(0, longest);
-        let end = super::clock::now() + timeout * 1000;
+        let end = super::clock::steady() + timeout * 1000;
         loop {
-            let left = (end - super::clock::now() + 999) / 1000;
+            let left = (end - super::clock::steady() + 999) / 1000;
             if left <= 0 {
                 return false;
             }
@@ -263,9 +263,9 @@ impl Waiter {
     /// Lets messages accumulate for `ms` milliseconds, and keeps commits from waking the group's other consumers.
     fn gather(self, ms: i64) {
         self.set_flags(GATHERS);
-        let end = super::clock::now() + ms * 1000;
+        let end = super::clock::steady() + ms * 1000;
         loop {
-            let left = (end - super::clock::now() + 999) / 1000;
+            let left = (end - super::clock::steady() + 999) / 1000;
             if left <= 0 {
                 // Clear the flag that says that this consumer is about to pop, because dropping the `Waiter` would
                 // otherwise wake another consumer to pop in its place.
@@ -303,7 +303,7 @@ impl Drop for Waiter {
 /// the caller waits for its batch to grow, new messages wake no other consumer of its group. The caller must pop after
 /// the sleep, and call [`wake_consumer`] if messages remain.
 pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
-    Waiter::new(&[qid], group).gather(ms.min((end - super::clock::now()) / 1000));
+    Waiter::new(&[qid], group).gather(ms.min((end - super::clock::steady()) / 1000));
 }
 
 /// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
@@ -318,8 +318,8 @@ pub fn another_gathers(qid: i64, group: &str) -> bool {
 /// queue.
 pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
     let mut waiter = Waiter::new(&[qid], group);
-    while super::clock::now() < end && another_gathers(qid, group) {
-        waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - super::clock::now() + 999) / 1000));
+    while super::clock::steady() < end && another_gathers(qid, group) {
+        waiter.sleep(GATHERER_CHECK_INTERVAL_MS.min((end - super::clock::steady() + 999) / 1000));
         if waiter.was_woken_by_consumer() {
             return true;
         }

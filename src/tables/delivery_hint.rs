@@ -228,7 +228,7 @@ pub fn recent_of_partition(tables: &Tables, gid: i64, pid: i64) -> Vec<DueHint> 
 /// Scanning the index of the table `ready` can be slow while an old snapshot blocks VACUUM. After two consecutive slow
 /// index scans, this function stops scanning for some time, and returns `gid`, as if every group had messages.
 pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
-    let begun = clock::now();
+    let begun = clock::steady();
     let (ask_each_until, was_slow) = NEXT_GROUP.get();
     if begun < ask_each_until {
         return gid;
@@ -236,7 +236,7 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
     let table = tables.ready().borrow();
     let key = cmp(1, Compare::GreaterOrEqual, Value::Int8(gid));
     let found = table.scan(0, &[key], Visibility::IncludingUncommitted).forward().map_or(i64::MAX, |row| row.int8(0));
-    let took = clock::now() - begun;
+    let took = clock::steady() - begun;
     let is_slow = took > SLOW_SCAN.max(candidates as i64 * LOOKUP_TIME);
     let pause = if is_slow && was_slow { took * 20 } else { 0 };
     NEXT_GROUP.set((begun + pause, is_slow));
@@ -249,13 +249,13 @@ pub fn next_group(tables: &Tables, gid: i64, candidates: usize) -> i64 {
 /// second ([`SHORT_RANGE`]) and, if it finds nothing, returns the current time plus one second, so that the caller
 /// checks again then.
 pub fn earliest_of_all(tables: &Tables, gid: i64) -> Option<i64> {
-    let begun = clock::now();
+    let begun = clock::steady();
     if begun < SHORT_RANGE_UNTIL.with_borrow(|f| f.get(&gid).copied().unwrap_or_default()) {
-        let upto = begun + SHORT_RANGE;
+        let upto = clock::now() + SHORT_RANGE;
         return earliest(tables, gid, upto).or(Some(upto));
     }
     let found = earliest(tables, gid, i64::MAX);
-    let ended = clock::now();
+    let ended = clock::steady();
     SHORT_RANGE_UNTIL.with_borrow_mut(|f| {
         if ended - begun <= SLOW_SCAN {
             f.remove(&gid);

@@ -171,3 +171,10 @@ pub fn end(flow_id: u128) -> Option<LastJob> {
     })
     .pop()
 }
+
+/// Makes all open flows due, after the clock was set back.
+pub fn make_due(now: i64) {
+    let statement = "UPDATE queen.flow SET check_at = $1, changed_at = least(changed_at, $1) WHERE ctid = ANY (ARRAY( \
+        SELECT ctid FROM queen.flow WHERE ended_at IS NULL AND check_at > $1 FOR NO KEY UPDATE SKIP LOCKED))";
+    spi::execute("making flows due", statement, &[spi::time(now)]);
+}

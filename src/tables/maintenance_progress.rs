@@ -140,3 +140,21 @@ impl HintCheck {
         spi::execute("writing the progress of maintenance", statement, &args);
     }
 }
+
+/// Returns the last [lead](crate::pg::clock::lead) of the running server's clock, and the end of the last round.
+pub fn last_clock() -> (Option<i64>, Option<i64>) {
+    let statement = "SELECT CASE server_started_at WHEN pg_postmaster_start_time() THEN clock_lead END, ended_at \
+                     FROM queen.maintenance_progress";
+    let mut rows =
+        spi::query("reading the last clock", statement, &[], |row| Ok((row[1].value()?, read_time(&row[2])?)));
+    rows.pop().unwrap_or_default()
+}
+
+/// After a step back, the next round is due at once.
+pub fn write_clock(lead: i64, now: i64, was_set_back: bool) {
+    let statement = "UPDATE queen.maintenance_progress SET clock_lead = $1, server_started_at = pg_postmaster_start_time(), \
+        due_at = CASE WHEN $3 THEN least(due_at, $2) ELSE due_at END, \
+        ended_at = CASE WHEN ended_at > $2 THEN $2 ELSE ended_at END, \
+        tidied_at = CASE WHEN tidied_at > $2 THEN $2 ELSE tidied_at END";
+    spi::execute("recording the clock", statement, &[lead.into(), spi::time(now), was_set_back.into()]);
+}

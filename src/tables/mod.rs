@@ -44,6 +44,7 @@ pub mod schedule_run;
 pub mod segment;
 pub mod start_offset;
 mod stored_record;
+pub mod stored_time;
 pub mod subscription;
 pub mod timer;
 pub mod timer_selection;

@@ -204,3 +204,10 @@ pub fn canary(plan: &Plan) -> Value {
 pub fn status(id: u128) -> Value {
     read_json("SELECT queen.dlq_plan_status($1)", &[uuid(id).into()])
 }
+
+/// Lets the plans go on at their rate, after the clock was set back.
+pub fn restart_paces(now: i64) {
+    let statement = "UPDATE queen.replay_plan SET due_at = $1, next_at = $1, recent_at = '{}', recent_n = '{}' \
+        WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.replay_plan WHERE ended_at IS NULL AND next_at > $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("restarting the pace of plans", statement, &[spi::time(now)]);
+}

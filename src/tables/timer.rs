@@ -455,3 +455,10 @@ pub fn waits_for_lock(tenant: u128, queue: &str, partition: &str) -> bool {
     spi::first_row_now("looking for a late timer", statement, &[&place])
         .is_some_and(|[error]| error.as_deref() == Some(LOCKED))
 }
+
+/// Makes the timers due again whose time had come before the clock was set back.
+pub fn make_late_ones_due(now: i64) {
+    let statement = "UPDATE queen.timer SET due_at = $1 WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.timer \
+        WHERE cron IS NULL AND due_at > $1 AND (deliver_at <= updated_at OR deliver_at < due_at) FOR UPDATE SKIP LOCKED))";
+    spi::execute("making timers due", statement, &[spi::time(now)]);
+}

@@ -18,12 +18,26 @@
 
 /* `Shared` in clock.rs describes the fields. */
 struct shared {
-    _Atomic int64_t now, tick, random, held_pid, has_turn;
+    _Atomic int64_t now, tick, random, held_pid, has_turn, lead;
 };
 
 /* Only the server has these, and not the programs that start it. */
 extern unsigned MyDatabaseId __attribute__((weak));
+extern int MyProcPid __attribute__((weak));
 extern void *MyProcPort __attribute__((weak));
+
+static struct shared *map_clock(unsigned database) {
+    int saved_errno = errno;
+    char path[32];
+    /* A server runs in its data folder. */
+    snprintf(path, sizeof path, "../clock-%u", database);
+    int file = open(path, O_RDWR);
+    void *memory = file < 0 ? NULL : mmap(NULL, sizeof(struct shared), PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    if (memory == MAP_FAILED) abort();
+    if (file >= 0) close(file);
+    errno = saved_errno;
+    return memory;
+}
 
 /* Returns the clock of this process's database, or NULL. */
 static struct shared *own_clock(void) {
@@ -31,26 +45,30 @@ static struct shared *own_clock(void) {
     static int has_looked;
     if (!has_looked && &MyDatabaseId && MyDatabaseId) {
         has_looked = 1;
-        int saved_errno = errno;
-        char path[32];
-        /* A server runs in its data folder. */
-        snprintf(path, sizeof path, "../clock-%u", MyDatabaseId);
-        int file = open(path, O_RDWR);
-        if (file >= 0) {
-            void *memory = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
-            if (memory == MAP_FAILED) abort();
-            shared = memory;
-            close(file);
-        }
-        errno = saved_errno;
+        shared = map_clock(MyDatabaseId);
     }
     return shared;
 }
 
+/* Returns the seconds by which a test has set the running clock of the whole server. */
+static int64_t server_step(void) {
+    static struct shared *shared;
+    static int looked_in;
+    if (!shared && &MyProcPid && MyProcPid != looked_in) {
+        looked_in = MyProcPid;
+        shared = map_clock(0);
+    }
+    return shared ? shared->lead / 1000000 : 0;
+}
+
 int clock_gettime(clockid_t id, struct timespec *time) {
     struct shared *shared = own_clock();
-    if (!shared || (id != CLOCK_REALTIME && id != CLOCK_MONOTONIC)) return REAL(clock_gettime)(id, time);
-    int64_t now = shared->now += shared->tick;
+    if (!shared || (id != CLOCK_REALTIME && id != CLOCK_MONOTONIC)) {
+        int status = REAL(clock_gettime)(id, time);
+        if (id == CLOCK_REALTIME) time->tv_sec += server_step();
+        return status;
+    }
+    int64_t now = (shared->now += shared->tick) - (id == CLOCK_MONOTONIC ? shared->lead : 0);
     *time = (struct timespec){now / 1000000, now % 1000000 * 1000};
     return 0;
 }
@@ -68,14 +86,14 @@ int gettimeofday(struct timeval *time, void *zone) {
 int epoll_wait(int set, struct epoll_event *events, int room, int milliseconds) {
     struct shared *shared = own_clock();
     if (!shared || !MyProcPort || milliseconds <= 0) return REAL(epoll_wait)(set, events, room, milliseconds);
-    int64_t end = shared->now + milliseconds * INT64_C(1000);
+    int64_t end = shared->now - shared->lead + milliseconds * INT64_C(1000);
     for (pid_t pid = getpid();; shared->has_turn = 0) {
         while (shared->held_pid == pid && !shared->has_turn) usleep(1000);
         int ready = REAL(epoll_wait)(set, events, room, 0);
-        if (ready != 0 || shared->now >= end) return ready;
+        if (ready != 0 || shared->now - shared->lead >= end) return ready;
         if (shared->held_pid != pid) break;
     }
-    shared->now = end;
+    shared->now = end + shared->lead;
     return 0;
 }
 

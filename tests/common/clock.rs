@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 /// The content of the file that the test and the sessions map.
 #[repr(C)]
 struct Shared {
-    /// Microseconds since 1970, for the wall clock and the monotonic one.
+    /// Microseconds since 1970.
     now: AtomicI64,
     /// What each reading adds to `now`.
     tick: AtomicI64,
@@ -26,6 +26,8 @@ struct Shared {
     held_pid: AtomicI64,
     /// The test sets this to 1, and the held session to 0 when it sleeps again.
     has_turn: AtomicI64,
+    /// How far `now` is ahead of the monotonic clock.
+    lead: AtomicI64,
 }
 
 #[derive(Clone)]
@@ -45,7 +47,22 @@ impl Clock {
 
     /// As [`Self::stop`], at the time `now`. Readings add nothing, because their number depends on the machine's speed.
     pub fn repeatable(cluster: &Cluster, database: &str, now: i64, seed: u64) -> Self {
-        let path = file_of(cluster, database);
+        // A background worker may have compared the two real clocks already.
+        let mut steady = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the call only fills the struct.
+        unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &mut steady) };
+        let lead = SystemTime::UNIX_EPOCH.elapsed().expect("the time").as_micros() as i64
+            - steady.tv_sec * 1_000_000
+            - steady.tv_nsec / 1000;
+        Self::create(file_of(cluster, database), now, lead, seed)
+    }
+
+    /// Returns the running clock of all processes that the server starts from now on. It can only [step](Self::step).
+    pub fn of_server(cluster: &Cluster) -> Self {
+        Self::create(cluster.socket_dir().join("clock-0"), 0, 0, 0)
+    }
+
+    fn create(path: PathBuf, now: i64, lead: i64, seed: u64) -> Self {
         // Autovacuum may open the file as soon as it has its name.
         let new = path.with_extension("new");
         let file = File::create_new(&new).expect("a file for the clock");
@@ -59,6 +76,7 @@ impl Clock {
             &*memory.cast::<Shared>()
         };
         shared.now.store(now, SeqCst);
+        shared.lead.store(lead, SeqCst);
         shared.random.store((seed << 32) as i64, SeqCst);
         std::fs::rename(new, &path).expect("a name for the clock");
         Self { shared, file: path }
@@ -76,6 +94,12 @@ impl Clock {
 
     pub fn advance(&self, by: Duration) {
         self.shared.now.fetch_add(by.as_micros() as i64, SeqCst);
+    }
+
+    /// Sets the clock forward, or back if negative, as an administrator would. The monotonic one stays.
+    pub fn step(&self, seconds: i64) {
+        self.shared.lead.fetch_add(seconds * 1_000_000, SeqCst);
+        self.shared.now.fetch_add(seconds * 1_000_000, SeqCst);
     }
 
     /// Does nothing if that time has passed.

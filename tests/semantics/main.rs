@@ -3,6 +3,7 @@
 #![recursion_limit = "256"]
 
 mod cancel_by_id;
+mod clock_steps;
 mod dlq_reopen_and_stop;
 mod group_start;
 mod poison;

@@ -7,8 +7,8 @@ from database import Database
 from psycopg.types.json import Jsonb
 
 TENANT = "00000000-0000-4000-8000-0000000000f2"
-# Installation and restore fill these, and no user's call does.
-LEFT_OUT = ["reserve", "restored_table"]
+# Installation, restore and a step of the clock fill these, and no user's call does.
+LEFT_OUT = ["reserve", "restored_table", "stored_time"]
 
 
 def keep(db, worker, *, is_start):

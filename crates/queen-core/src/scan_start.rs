@@ -8,6 +8,8 @@
 const FULL_SCAN_INTERVAL: i64 = 1_000_000;
 /// The pause after a full scan is at least this many times its duration, so full scans take at most 5% of the time.
 const PAUSE_FACTOR: i64 = 20;
+/// A scan during which the clock is set forward seems to take long.
+const MAX_PAUSE: i64 = 60_000_000;
 
 /// What one scan leaves for the next. The default leads to a full scan.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +43,7 @@ impl ScanStart {
     /// Ends the scan at `now`. The next one may skip the entries below `from`.
     #[must_use]
     pub fn end(self, from: i64, now: i64) -> ScanStart {
-        let pause = now.saturating_sub(self.began_at).saturating_mul(PAUSE_FACTOR).max(FULL_SCAN_INTERVAL);
+        let pause = now.saturating_sub(self.began_at).saturating_mul(PAUSE_FACTOR).clamp(FULL_SCAN_INTERVAL, MAX_PAUSE);
         let full_scan_at = if self.is_full() { now.saturating_add(pause) } else { self.full_scan_at };
         ScanStart { from, full_scan_at, ..self }
     }

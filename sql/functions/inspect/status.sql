@@ -16,6 +16,8 @@
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
+-- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
+--   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -178,6 +180,19 @@ BEGIN
                                    h.partitions, h.queue, h."group"))
            FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
           WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
+         UNION ALL
+        (SELECT info, 0, 10, NULL::timestamptz, json_build_object(
+                    'kind', 'dated_ahead', 'queue', q.name, 'count', count(*), 'endsAt', max(e.last_write_at),
+                    'partition', (array_agg(e.name ORDER BY e.last_write_at DESC))[1],
+                    'text', 'The clock was set back, so these partitions date their messages in the future. Deliveries and '
+                            'retention go on, but a seek or a search by time uses those dates.')
+           FROM (WITH RECURSIVE ahead(pid) AS (
+                     SELECT min(pid) FROM queen.stored_time UNION ALL
+                     SELECT (SELECT min(t.pid) FROM queen.stored_time t WHERE t.pid > a.pid) FROM ahead a WHERE a.pid IS NOT NULL)
+                 TABLE ahead) a
+          CROSS JOIN LATERAL (SELECT * FROM queen.partition_extent w WHERE w.pid = a.pid OFFSET 0) e
+           JOIN queen.queue q ON q.qid = e.qid AND q.tenant = me
+          WHERE e.last_write_at > now GROUP BY q.name ORDER BY count(*) DESC, q.name LIMIT 10)
          UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),

@@ -103,7 +103,7 @@ impl Next {
             waiters::wake_consumer(first.partition.qid, &self.group);
         } else {
             let seconds = self.lease_seconds.unwrap_or(queue.options.lease_time);
-            let lease_end = clock::now() + i64::from(seconds) * 1_000_000;
+            let lease_end = clock::steady() + i64::from(seconds) * 1_000_000;
             EMPTIED_QUEUE.set(Some(EmptiedQueue { queue, lease_end, messages: delivered }));
         }
         render(&search.found).map(Popped::Messages)

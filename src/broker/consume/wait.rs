@@ -21,6 +21,7 @@ pub struct Wait {
     pub tenant: u128,
     pub queues: Vec<String>,
     pub group: String,
+    /// A [steady](clock::steady) time.
     pub end: i64,
     /// How long to let further messages accumulate after the first one. Needs a single queue.
     pub gather_ms: i32,
@@ -70,7 +71,7 @@ impl Wait {
             })?;
             match popped {
                 Popped::Messages(messages) => return Ok(Some(messages)),
-                _ if clock::now() >= self.end => return Ok(None),
+                _ if clock::steady() >= self.end => return Ok(None),
                 _ => commits.commit(),
             }
             if matches!(popped, Popped::NoGroup) {
@@ -100,22 +101,24 @@ impl Wait {
             // Without background workers, waiting consumers store the scheduled messages that are due.
             if is_served && settings::background_worker() && !worker_times::lacks_worker_slot() {
                 next_timer = i64::MAX;
-            } else if next_timer == i64::MAX || next_timer <= clock::now() {
+            } else if next_timer == i64::MAX || next_timer <= clock::steady() {
                 next_timer = fire_timers(commits, self.tenant);
             }
-            if let Some(quiet) = quiet.as_ref().filter(|quiet| waiter.is_undisturbed() && quiet.lasts(self.end)) {
-                if clock::now() >= self.end {
+            if let Some(quiet) =
+                quiet.as_ref().filter(|quiet| waiter.is_undisturbed() && quiet.lasts(self.end_by(clock::now())))
+            {
+                if clock::steady() >= self.end {
                     quiet.note_consumer();
                     return Ok(Vec::new());
                 }
-                woken_by_commit = waiter.sleep(milliseconds_until(self.end.min(next_timer).min(quiet.until())));
+                woken_by_commit = waiter.sleep(self.sleep_ms(next_timer, quiet.until()));
                 continue;
             }
             let mut may_gather = self.gather_ms > 0 && !waiter.was_woken_by_consumer();
             waiter.arm();
             let generation = invalidation::list_generation();
             let existing = commits.with_snapshot(|| self.check())?;
-            let now = clock::now();
+            let now = clock::steady();
             let mut ready: Vec<WatchedQueue> = existing.iter().filter(|queue| queue.is_ready).cloned().collect();
             // If the group or its queue was dropped, let the consumer pop, which subscribes the group again.
             for before in last_check.iter().filter(|before| before.has_group) {
@@ -154,8 +157,7 @@ impl Wait {
                 continue;
             }
             let due = waiter.watches_clock(existing.iter().filter_map(|queue| queue.at).min());
-            let until = due.unwrap_or(i64::MAX).min(self.end).min(next_timer);
-            let mut sleep_ms = milliseconds_until(until);
+            let mut sleep_ms = self.sleep_ms(next_timer, due.unwrap_or(i64::MAX));
             if existing.len() < self.queues.len() {
                 // The creation of a queue does not wake this backend.
                 sleep_ms = sleep_ms.min(UNREGISTERED_SLEEP_MS);
@@ -175,11 +177,23 @@ impl Wait {
         }
     }
 
+    /// Returns the end of the wait by the clock that shows `now`.
+    fn end_by(&self, now: i64) -> i64 {
+        now + (self.end - clock::steady())
+    }
+
+    /// `next_timer` is a steady time, and `due` is not.
+    fn sleep_ms(&self, next_timer: i64, due: i64) -> i64 {
+        let micros = (self.end.min(next_timer) - clock::steady()).min(due.saturating_sub(clock::now()));
+        ((micros + 999) / 1000).max(1)
+    }
+
     /// Returns when the group may find a message in each existing queue, and records that a consumer waits.
     fn check(&self) -> Result<Vec<WatchedQueue>> {
         let (tables, now) = (Tables::default(), clock::now());
+        let end = self.end_by(now);
         // A consumer that leaves before a message is due must know that, to wake another one in its place.
-        let upto = if self.end > now { now + MAX_SLEEP_MS * 1000 } else { self.end };
+        let upto = if end > now { now + MAX_SLEEP_MS * 1000 } else { now };
         let mut existing = Vec::new();
         for name in &self.queues {
             let queue = queue::find(&tables, self.tenant, name)?;
@@ -190,7 +204,7 @@ impl Wait {
             }
             let Some(queue) = queue else { continue };
             let group = group.filter(|group| group.registered);
-            let quiet = group.as_ref().and_then(|group| QuietGroup::find(&tables, &queue, group.gid, now, self.end));
+            let quiet = group.as_ref().and_then(|group| QuietGroup::find(&tables, &queue, group.gid, now, end));
             let at = match &group {
                 Some(_) if quiet.is_some() => None,
                 Some(group) => next_delivery::of_waiting_group(&tables, &queue, group, now, upto),
@@ -205,15 +219,11 @@ impl Wait {
     }
 }
 
-fn milliseconds_until(time: i64) -> i64 {
-    ((time - clock::now() + 999) / 1000).max(1)
-}
-
 /// Stores the tenant's scheduled messages that are due. Returns when to do that again.
 fn fire_timers(commits: &Commits, tenant: u128) -> i64 {
     if !transaction::may_write() {
         return i64::MAX;
     }
     let next = commits.background_work(|| due_work::run(Some(tenant)));
-    clock::now() + (next.as_micros() as i64).min(MAX_SLEEP_MS * 1000)
+    clock::steady() + (next.as_micros() as i64).min(MAX_SLEEP_MS * 1000)
 }

@@ -61,11 +61,11 @@ fn unless_failing<T>(work: impl FnOnce() -> Result<T>) -> Result<std::result::Re
 /// Replays as many of the first `letters` as fit into a batch, with one append for each partition.
 fn replay_together(letters: &[Letter<'_>], to: Destination<'_>) -> Result<Vec<Outcome>> {
     to.check()?;
-    let (tables, end) = (Tables::default(), clock::now() + MAX_TIME);
+    let (tables, end) = (Tables::default(), clock::steady() + MAX_TIME);
     let (mut outcomes, mut bytes) = (Vec::new(), 0);
     let mut ready: Vec<(i32, &Record, Prepared)> = Vec::new();
     for (taken, &(n, record)) in letters.iter().enumerate() {
-        if bytes >= MAX_BYTES || (taken >= FEW && clock::now() >= end) {
+        if bytes >= MAX_BYTES || (taken >= FEW && clock::steady() >= end) {
             break;
         }
         let Some(record) = record else {

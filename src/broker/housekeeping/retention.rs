@@ -13,7 +13,7 @@ use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{group_offsets, overlap, segment, subscription, transaction_id};
+use crate::tables::{group_offsets, overlap, segment, stored_time, subscription, transaction_id};
 use std::cell::LazyCell;
 use std::ops::Deref;
 
@@ -42,7 +42,7 @@ pub enum EmptyPartition {
 }
 
 /// Deletes a queue's expired messages, in the partitions whose ids are greater than the argument `after`. If the
-/// deadline `until` (in microseconds since 2000-01-01 UTC) passes, stops and returns the id of the last partition that
+/// deadline `until` (a [steady](clock::steady) time) passes, stops and returns the id of the last partition that
 /// has had its turn. Returns `None` after cleaning up all partitions of the queue.
 pub fn apply(
     tables: &Tables,
@@ -52,8 +52,8 @@ pub fn apply(
     empty_partition: EmptyPartition,
     removed: &mut Removed,
 ) -> Result<Option<i64>> {
-    let o = &queue.options;
-    let seconds = |n: i32| (n > 0).then(|| clock::now() - i64::from(n) * 1_000_000);
+    let (o, now) = (&queue.options, clock::now());
+    let seconds = |n: i32| (n > 0).then(|| now - i64::from(n) * 1_000_000);
     let age = if o.retention_enabled { seconds(o.retention_seconds) } else { None };
     let completed = if o.retention_enabled { seconds(o.completed_retention_seconds) } else { None };
     let evict = seconds(o.max_wait_time_seconds);
@@ -70,12 +70,13 @@ pub fn apply(
         });
         let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
         let is_expired = |head: &Head| {
-            let is_older = |limit: Option<i64>| limit.is_some_and(|time| head.created_at < time);
+            let stored_at = stored_time::of(tables, partition.pid, head.end, head.created_at, now);
+            let is_older = |limit: Option<i64>| limit.is_some_and(|time| stored_at < time);
             is_older(evict)
                 || (is_older(completed) && slowest.is_some_and(|(settled, _)| head.end <= settled))
                 || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
         };
-        let turn_ends = until.map(|until| until.max(clock::now() + SHORTEST_TURN));
+        let turn_ends = until.map(|until| until.max(clock::steady() + SHORTEST_TURN));
         let trimmed = trim(tables, queue, &partition, is_expired, turn_ends, removed);
         if age.or(evict).is_some() {
             end_pauses_of_deleted(tables, &partition, &readers);
@@ -90,6 +91,9 @@ pub fn apply(
                 removals.try_remove(tables, &readers, &partition);
             }
             Trimmed::UpTo(kept) => {
+                if stored_time::is_ahead(kept.created_at, now) {
+                    stored_time::note_if_ahead(tables, partition.pid);
+                }
                 if let Some(limit) = completed.filter(|&limit| kept.created_at < limit)
                     && let Some((settled, gid)) = *slowest
                 {
@@ -101,7 +105,7 @@ pub fn apply(
             Trimmed::WasEmpty | Trimmed::Done => {}
         }
         pgrx::check_for_interrupts!();
-        if until.is_some_and(|until| clock::now() >= until) {
+        if until.is_some_and(|until| clock::steady() >= until) {
             stopped_at = Some(partition.pid);
             break;
         }
@@ -156,7 +160,7 @@ fn trim(
     }
     let (mut next, end) = (first, overlap::settled_tail(tables, partition.pid).offset);
     let outcome = loop {
-        let began = clock::now();
+        let began = clock::steady();
         let (mut expired, mut kept) = (Vec::new(), None);
         segment::heads(tables, partition.pid, next, end, |head| {
             let is_taken = expired.len() < BATCH_SEGMENTS && is_expired(&head);
@@ -178,7 +182,7 @@ fn trim(
         let mut is_cut_short = false;
         if let Some(mut lookout) = Lookout::if_needed(tables, queue) {
             let is_ready = |head: &&Head| {
-                is_cut_short = head.base > expired[0].base && until.is_some_and(|until| clock::now() >= until);
+                is_cut_short = head.base > expired[0].base && until.is_some_and(|until| clock::steady() >= until);
                 !is_cut_short && lookout.before_deletion(partition, head.base)
             };
             let ready = expired.iter().take_while(is_ready).count();
@@ -195,7 +199,7 @@ fn trim(
             group_offsets::delete_range(tables, group.gid, partition.pid, next..=last.end);
         }
         next = last.end + 1;
-        let now = clock::now();
+        let now = clock::steady();
         removed.took += now - began;
         if expired.len() < BATCH_SEGMENTS && !is_cut_short {
             break at_end;

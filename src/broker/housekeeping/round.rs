@@ -4,6 +4,7 @@
 //! which the last step has stopped. Background workers, sidecars and `CALL queen.run_maintenance()` all call [`step`],
 //! and continue each other's work.
 
+use crate::broker::clock_steps;
 use crate::broker::consume::lost_hints;
 use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
@@ -22,7 +23,7 @@ use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets, queue,
-    rate_window, worker_claim, worker_report,
+    rate_window, stored_time, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -32,6 +33,8 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// Maintenance pauses at least this many times as long as it has searched for work, so that this uses at most 5% of a
 /// CPU core. Deleting does not count: its cost follows the traffic, and a budget for it would let the tables grow.
 const PAUSE_FACTOR: i64 = 20;
+/// A round during which the machine stands still seems to take long.
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// Time after which a step of a client's session stops, so that its transaction can commit.
 const MAX_STEP: Duration = Duration::from_millis(200);
 /// Number of queues that a step visits between two looks at the clock, if they have no retention.
@@ -60,16 +63,17 @@ pub fn step_of(length: Duration) -> Duration {
     if !lock(Resource::Housekeeping, IfLocked::Skip) {
         return RETRY_INTERVAL;
     }
+    clock_steps::notice(None);
     let mut progress = Progress::read();
-    let began = clock::now();
-    if progress.due_at > began {
-        return Duration::from_micros((progress.due_at - began) as u64).min(ROUND_INTERVAL);
+    let (began, began_at) = (clock::steady(), clock::now());
+    if progress.due_at > began_at {
+        return Duration::from_micros((progress.due_at - began_at) as u64).min(ROUND_INTERVAL);
     }
     if hold::begin_work().is_err() {
         return hold::RETRY_INTERVAL;
     }
     let until = began + micros(length);
-    let tidies = began - progress.tidied_at >= micros(TIDY_INTERVAL);
+    let tidies = began_at - progress.tidied_at >= micros(TIDY_INTERVAL);
     let has_passed_all = apply_retention(&mut progress, until) && (!tidies || tidy_until(&mut progress, until));
     if has_passed_all {
         (progress.qid, progress.pid) = (0, 0);
@@ -77,16 +81,16 @@ pub fn step_of(length: Duration) -> Duration {
         lost_hints::heal(&Tables::default(), None);
     }
     if has_passed_all && tidies {
-        (progress.tidied_at, progress.tidied_parts) = (began, 0);
+        (progress.tidied_at, progress.tidied_parts) = (began_at, 0);
     }
     let now = clock::now();
-    progress.spent += now - began;
+    progress.spent += clock::steady() - began;
     // Partitions take turns, so that a backlog in one delays no other. The round goes through all of them again until
     // none has expired messages left.
     let finished = has_passed_all && !std::mem::take(&mut progress.has_left_some);
     if finished {
         let searched = progress.spent - std::mem::take(&mut progress.deleting);
-        progress.due_at = now + micros(ROUND_INTERVAL).max(PAUSE_FACTOR * searched);
+        progress.due_at = now + (PAUSE_FACTOR * searched).clamp(micros(ROUND_INTERVAL), micros(MAX_PAUSE));
         progress.ended_at = now;
         progress.last_spent = std::mem::take(&mut progress.spent);
     } else if has_passed_all {
@@ -107,6 +111,7 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         return Ok(None);
     }
     reserve::release_if_full();
+    clock_steps::notice(None);
     let mut removed = Removed::default();
     let mut visited = HashSet::new();
     for queue in queue::of_tenant(tables, tenant)? {
@@ -145,7 +150,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
     let mut queues = 0;
     while let Some(qid) = queue::next_qid(&Tables::default(), progress.qid) {
         queues += 1;
-        if queues > QUEUES_PER_TURN && clock::now() >= until {
+        if queues > QUEUES_PER_TURN && clock::steady() >= until {
             return false;
         }
         if qid != progress.qid {
@@ -176,7 +181,7 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
 /// Deletes old records, and then does the parts of [`TIDY`]. Returns `false` if it has to stop at the time `until`.
 fn tidy_until(progress: &mut Progress, until: i64) -> bool {
     loop {
-        let (part, began) = (progress.tidied_parts as usize, clock::now());
+        let (part, began) = (progress.tidied_parts as usize, clock::steady());
         let is_finished = match (old_records::KINDS.get(part), TIDY.get(part.wrapping_sub(old_records::KINDS.len()))) {
             (Some(delete_some), _) => !delete_some().has_more,
             (_, Some(tidy)) => {
@@ -185,7 +190,7 @@ fn tidy_until(progress: &mut Progress, until: i64) -> bool {
             }
             (None, None) => return true,
         };
-        let now = clock::now();
+        let now = clock::steady();
         if is_finished {
             progress.tidied_parts += 1;
         } else {
@@ -239,6 +244,7 @@ const TIDY: [fn() -> i64; 6] = [
     || {
         rate_window::remove_unused(&Tables::default());
         merge_counters();
+        stored_time::remove_unused();
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         worker_report::remove_old();

@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// Length of a turn, during which no timer fires, in microseconds.
 const TURN: i64 = 25_000;
+/// The most time that lengthens a pause. A turn takes longer only if the machine stands still.
+const MAX_WASTED: i64 = 500_000;
 /// Number of members that a flow's turn looks at, at most.
 const MAX_MEMBERS: usize = 2000;
 /// And at least, however slow the machine is.
@@ -51,10 +53,10 @@ pub fn take_turn(tenant: Option<u128>) -> Option<Duration> {
 
 /// Returns the least pause before the next turn.
 fn count_due(tenant: Option<u128>) -> Result<Duration> {
-    let (tables, began, mut in_vain) = (Tables::default(), clock::now(), None);
-    let mut since = began;
+    let (tables, began, mut in_vain) = (Tables::default(), clock::steady(), None);
+    let (mut since, due_by) = (began, clock::now());
     while since < began + TURN
-        && let Some(mut flow) = flow::lock_due(tenant, began)
+        && let Some(mut flow) = flow::lock_due(tenant, due_by)
     {
         let before = flow.counts.total();
         let looked_at = count_members(&tables, &mut flow, since + TURN);
@@ -62,13 +64,14 @@ fn count_due(tenant: Option<u128>) -> Result<Duration> {
         if ended > 0 {
             flow.changed_at = now;
         }
-        let wasted = (now - since) * (looked_at - ended) / looked_at.max(1);
+        let took = clock::steady() - since;
+        let wasted = took.min(MAX_WASTED) * (looked_at - ended) / looked_at.max(1);
         let rest = if flow.next_member == 0 { pause_between_rounds(now - flow.changed_at) } else { 0 };
         flow::write_counts(&flow, now + pause_after(wasted).max(rest));
         if flow.is_sealed && looked_at == ended && flow.next_member == 0 {
             end_if_empty(&tables, &flow);
         }
-        (in_vain, since) = (Some(in_vain.unwrap_or(0) + wasted), now);
+        (in_vain, since) = (Some(in_vain.unwrap_or(0) + wasted), since + took);
     }
     Ok(in_vain.map_or(BUSY_INTERVAL, |time| Duration::from_micros(pause_after(time).max(0) as u64)))
 }
@@ -87,7 +90,7 @@ fn count_members(tables: &Tables, flow: &mut Counting, until: i64) -> i64 {
     let (mut queues, mut missing, mut looked_at) = (Queues::new(tables), Vec::new(), 0);
     for same in members.chunk_by(|(_, a), (_, b)| a.message_id == b.message_id) {
         let (_, job) = &same[0];
-        if looked_at >= MIN_MEMBERS && clock::now() > until {
+        if looked_at >= MIN_MEMBERS && clock::steady() > until {
             flow.next_member = job.message_id;
             break;
         }

@@ -40,6 +40,12 @@ impl Consumer<'_> {
         (!self.may_share()).then(|| cursor::leased_upto(self.tables, gid, pid, now)).flatten()
     }
 
+    /// Locks the cursor if it has a lease or a pause. Never waits.
+    pub fn lock_if_busy(&self, now: i64) -> Option<Cursor> {
+        let held = HeldCursor::lock(self, IfLocked::Skip, |cursor| cursor.busy_until(now).is_none())?;
+        held.cursor.is_stored().then_some(held.cursor)
+    }
+
     /// Locks the cursor if it pauses for a message at `offset` or before. Never waits.
     pub fn lock_pause_up_to(&self, offset: i64) -> Option<Cursor> {
         let (gid, pid) = self.ids();

@@ -84,8 +84,8 @@ fn expects_others(pid: i64, lock: Lock) -> bool {
     thread_local! {
         static LAST_MEETING: Cell<Option<(i64, i64)>> = const { Cell::new(None) };
     }
-    let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::now()))) } else { LAST_MEETING.get() };
-    last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::now() - at)))
+    let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::steady()))) } else { LAST_MEETING.get() };
+    last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::steady() - at)))
 }
 
 /// Offers the messages to the session that locks the partition next (see [`append_offers`]). Returns `None` if that has

@@ -13,7 +13,7 @@ use crate::tables::overlap::{self, End};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::{self, NewSegment};
-use crate::tables::transaction_id;
+use crate::tables::{stored_time, transaction_id};
 use foldhash::HashMap;
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
@@ -77,16 +77,27 @@ impl Writer<'_> {
         if before.open_from.is_some_and(|from| self.wait_for_originals(of_partition, from)) {
             before = overlap::end(tables, pid);
         }
-        let created_at = clock::now().max(before.tail.written_at.map_or(i64::MIN, |at| at + 1));
-        let (fresh, repetitions) = self.deduplicate(of_partition, before.tail, created_at, results)?;
+        let now = clock::now();
+        let created_at = now.max(before.tail.written_at.map_or(i64::MIN, |at| at + 1));
+        let stored_at = if stored_time::is_ahead(created_at, now) { now } else { created_at };
+        let (fresh, repetitions) = self.deduplicate(of_partition, before.tail, stored_at, results)?;
         let end = (!fresh.is_empty()).then(|| self.write(&fresh, before, created_at, results)).transpose()?;
         for (repetition, original) in repetitions {
             results[repetition] = results[original].map(|r| Pushed { duplicate: true, ..r });
         }
+        if let Some(end) = end.filter(|_| stored_at < created_at) {
+            stored_time::insert(tables, pid, end, stored_at);
+        }
         if end.is_some() && before.open_from.is_some() {
             turn::note_predecessors(pid);
         }
-        Ok(end.map(|end| Appended { before: before.settled, end, messages: end - before.tail.offset, created_at }))
+        Ok(end.map(|end| Appended {
+            before: before.settled,
+            end,
+            messages: end - before.tail.offset,
+            created_at,
+            stored_at,
+        }))
     }
 
     /// Waits for the open appends that have a key of these pushes, because they may still fail. Returns whether there
@@ -116,7 +127,7 @@ impl Writer<'_> {
         &self,
         of_partition: &[usize],
         before: segment::Tail,
-        created_at: i64,
+        stored_at: i64,
         results: &mut [Option<Pushed>],
     ) -> Result<Deduplicated> {
         let Writer { tables, pushes, queue, partition, phase, .. } = *self;
@@ -142,7 +153,7 @@ impl Writer<'_> {
                     _ if let Some(until) = pushes[i].unique_until => {
                         unique::original(tables, queue, partition, wanted, until, Caller::Append(phase))?
                     }
-                    _ if window > 0 => find_message::duplicate(tables, partition.pid, wanted, created_at - window)?,
+                    _ if window > 0 => find_message::duplicate(tables, partition.pid, wanted, stored_at - window)?,
                     Some(first) => {
                         find_message::find(tables, partition.pid, wanted)?.into_iter().find(|f| f.offset >= first)
                     }

@@ -29,8 +29,8 @@ use crate::tables::delivery::{self, Delivery};
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED, SWEEP_AFTER_CHANGE};
 use crate::tables::lease_count::{Full, Leases, Purpose};
 use crate::tables::queue::{self, Queue};
-use crate::tables::segment;
 use crate::tables::subscription::{self, Subscription};
+use crate::tables::{segment, stored_time};
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
 pub const WINDOW_FULL: i32 = 100;
@@ -58,11 +58,13 @@ pub struct Appended {
     pub end: i64,
     pub messages: i64,
     pub created_at: i64,
+    /// Earlier than `created_at` if that is [ahead](crate::tables::stored_time) of the clock.
+    pub stored_at: i64,
 }
 
 /// Leads the group to newly appended messages, unless it is behind and so has a hint already.
 pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
-    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at, .. }) =
+    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at, stored_at, .. }) =
         (*consumer, *appended);
     // Every group has caught up with an empty partition.
     let idle = before.written_at.is_none_or(|written_at| {
@@ -75,8 +77,15 @@ pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
     // messages, because a pop may have deleted the old hint.
     let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
     let idle = idle || (retains && segment::trimmed(tables, partition.pid) >= before.offset);
-    if idle {
-        delivery_hint::insert(tables, group.gid, due_at(queue, created_at), partition.pid);
+    // After the clock was set back, the hint of a group that is behind may lie in the future.
+    let may_be_hidden = || {
+        stored_at < created_at
+            && before
+                .written_at
+                .is_some_and(|at| stored_time::of(tables, partition.pid, before.offset, at, stored_at) >= stored_at)
+    };
+    if idle || may_be_hidden() {
+        delivery_hint::insert(tables, group.gid, due_at(queue, stored_at), partition.pid);
     }
     if queue.options.window_buffer > 0 {
         let committed = consumer.received_upto();

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::partition::{self, Partition};
-use crate::tables::{segment, transaction_id};
+use crate::tables::{segment, stored_time, transaction_id};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{Frame, transaction_hash};
 
@@ -75,7 +75,8 @@ fn search(tables: &Tables, pid: i64, wanted: &str, matches: impl Fn(&Frame<'_>) 
 /// Returns the stored message that a new push with this transaction id (deduplication key) would duplicate. Ignores
 /// messages that were stored before the time `since`.
 pub fn duplicate(tables: &Tables, pid: i64, wanted: &str, since: i64) -> Result<Option<Found>> {
-    Ok(find(tables, pid, wanted)?.into_iter().find(|f| f.created_at >= since))
+    let is_recent = |found: &Found| stored_time::of(tables, pid, found.offset, found.created_at, clock::now()) >= since;
+    Ok(find(tables, pid, wanted)?.into_iter().find(is_recent))
 }
 
 /// Returns the offset of the last settled message whose unique key was used again, so that [`find`] misses it.

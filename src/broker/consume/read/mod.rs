@@ -11,7 +11,7 @@ use crate::pg::early_release::Unflushed;
 use crate::pg::index_scan::Visibility;
 use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::tables::overlap::{self, Gap};
-use crate::tables::{duplicate_commit, segment};
+use crate::tables::{duplicate_commit, segment, stored_time};
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::lease_keys::LeaseKeys;
 use std::cell::LazyCell;
@@ -148,22 +148,25 @@ pub fn readable_at(consumer: &Consumer<'_>, from: i64, now: i64) -> Result<Optio
         }
         _ => {}
     }
-    let held_back = |at| delayed_until(consumer, at, now).or_else(|| gathered_until(consumer, from - 1, at, now));
+    let held_back =
+        |at| delayed_until(consumer, first, at, now).or_else(|| gathered_until(consumer, from - 1, (first, at), now));
     Ok(written_at.map(|at| held_back(at).unwrap_or(now)))
 }
 
 /// Applies `delayedProcessing` to a message. Without that option, even one that a change of the clock has left dated in
 /// the future is due.
-fn delayed_until(consumer: &Consumer<'_>, written_at: i64, now: i64) -> Option<i64> {
+fn delayed_until(consumer: &Consumer<'_>, offset: i64, written_at: i64, now: i64) -> Option<i64> {
     let delay = i64::from(consumer.queue.options.delayed_processing) * 1_000_000;
-    Some(written_at + delay).filter(|&time| delay > 0 && time > now)
+    let stored_at = || stored_time::of(consumer.tables, consumer.partition.pid, offset, written_at, now);
+    (delay > 0).then(|| stored_at() + delay).filter(|&time| time > now)
 }
 
-/// Applies `windowBuffer` to the messages behind the offset `after`, the oldest of which was stored at `written_at`.
-fn gathered_until(consumer: &Consumer<'_>, after: i64, written_at: i64, now: i64) -> Option<i64> {
+/// Applies `windowBuffer` to the messages behind the offset `after`, given offset and time of the oldest one.
+fn gathered_until(consumer: &Consumer<'_>, after: i64, (oldest, written_at): (i64, i64), now: i64) -> Option<i64> {
     let Consumer { tables, queue, partition, .. } = *consumer;
     let waiting = || segment::tail(tables, partition.pid, Visibility::CommittedNow).offset - after;
-    let open_at = (queue.options.window_buffer > 0).then(|| due_at(queue, written_at));
+    let stored_at = || stored_time::of(tables, partition.pid, oldest, written_at, now);
+    let open_at = (queue.options.window_buffer > 0).then(|| due_at(queue, stored_at()));
     open_at.filter(|&time| time > now && waiting() < i64::from(WINDOW_FULL))
 }
 
@@ -222,7 +225,7 @@ impl<'a> Reader<'a> {
                 },
                 other => return Ok(other),
             };
-            if let Some(time) = gathered_until(self.consumer, range.after, found.written_at, self.now) {
+            if let Some(time) = gathered_until(self.consumer, range.after, (from, found.written_at), self.now) {
                 return Ok(Deliverable::Later(time));
             }
             // The failures belong to a message that conflation has replaced.
@@ -290,7 +293,7 @@ impl<'a> Reader<'a> {
             if head.end < from {
                 return Ok(true);
             }
-            stop = delayed_until(self.consumer, head.created_at, self.now).map(Deliverable::Later);
+            stop = delayed_until(self.consumer, head.end, head.created_at, self.now).map(Deliverable::Later);
             if stop.is_none() && !budget.caller.sees(head.origin) {
                 stop = Some(Deliverable::Uncommitted(self.now));
             }

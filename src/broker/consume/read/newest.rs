@@ -5,6 +5,7 @@ use crate::broker::storage::segment_cache::{self, ClaimedSegment};
 use crate::error::Result;
 use crate::tables::overlap::{self, Gap};
 use crate::tables::segment::{self, Head};
+use crate::tables::stored_time;
 use queen_core::replay::replay_headers::has_replay_prefix;
 
 impl Reader<'_> {
@@ -21,8 +22,11 @@ impl Reader<'_> {
         let delay = i64::from(self.consumer.queue.options.delayed_processing) * 1_000_000;
         let invisible = if delay > 0 { segment::first_since_upto(tables, pid, now - delay + 1, tail) } else { None };
         let mut last = invisible.map_or(tail.offset, |base| base - 1);
+        if invisible.is_some() && tail.written_at.is_some_and(|at| stored_time::is_ahead(at, now)) {
+            last = stored_time::last_by(tables, pid, now - delay).map_or(last, |due| due.clamp(last, tail.offset));
+        }
         if last < from {
-            return Ok(Deliverable::Later(oldest.created_at + delay));
+            return Ok(Deliverable::Later(stored_time::of(tables, pid, oldest.end, oldest.created_at, now) + delay));
         }
         let mut without_message = Deliverable::Nothing;
         let mut stored = loop {

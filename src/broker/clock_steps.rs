@@ -1,0 +1,91 @@
+//! Lets work go on after the server's clock was set, or after a failover to a server with a slower clock. Times that were
+//! stored as "now" or "soon" lie far ahead after a step back.
+
+use crate::broker::groups::activity;
+use crate::broker::position::Consumer;
+use crate::broker::storage::delivery_hints;
+use crate::error::Result;
+use crate::pg::advisory_lock::{Resource, lock};
+use crate::pg::row::{IfLocked, Lock};
+use crate::pg::subtransaction::attempt;
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::delivery::{self, Delivery};
+use crate::tables::queue::{self, Queue};
+use crate::tables::{flow, hold, maintenance_progress, partition, replay_plan, stored_time, subscription, timer};
+
+/// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
+/// process has observed. It never waits: a row that is locked is being written with the new time.
+pub fn notice(seen: Option<i64>) {
+    if transaction::old_snapshot() || !lock(Resource::Housekeeping, IfLocked::Skip) {
+        return;
+    }
+    let ((last_lead, last_round), lead, now) = (maintenance_progress::last_clock(), clock::lead(), clock::now());
+    // After a restart, only a round that has ended in the future tells.
+    let step = last_lead.map(|last| lead - last).or(seen).or(last_round.map(|end| (now - end).min(0)));
+    let step = step.filter(|step| step.abs() >= clock::MIN_STEP);
+    if (last_lead.is_some() && step.is_none()) || hold::begin_work().is_err() {
+        return;
+    }
+    let adapt = || -> Result<()> {
+        maintenance_progress::write_clock(lead, now, step.is_some_and(|step| step < 0));
+        step.into_iter().for_each(|step| adapt_to(&Tables::default(), step, now));
+        Ok(())
+    };
+    if let Err(failure) = attempt(adapt) {
+        pgrx::warning!("maintenance could not compare stored times with the clock: {}", failure.into_message());
+    }
+}
+
+fn adapt_to(tables: &Tables, step: i64, now: i64) {
+    pgrx::log!("queen: the clock has made a step of {:+.1} seconds", step as f64 / 1e6);
+    for qid in std::iter::successors(queue::next_qid(tables, 0), |qid| queue::next_qid(tables, qid + 1)) {
+        // After a step forward, every group would seem idle.
+        activity::forget_queue(tables, qid);
+        if step < 0
+            && let Ok(Some(queue)) = queue::by_qid(tables, qid)
+        {
+            follow_back(tables, &queue, step, now);
+        }
+    }
+    if step < 0 {
+        flow::make_due(now);
+        timer::make_late_ones_due(now);
+        replay_plan::restart_paces(now);
+        transaction::wake_worker();
+    }
+}
+
+fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
+    let groups = subscription::of_queue(tables, queue.qid);
+    for partition in partition::all(tables, queue.qid) {
+        stored_time::note_if_ahead(tables, partition.pid);
+        for group in &groups {
+            move_ends(&Consumer { tables, queue, partition: &partition, group }, step, now);
+        }
+    }
+    groups.iter().for_each(|group| delivery_hints::sweep(tables, group));
+    transaction::wake_consumers(queue.qid);
+}
+
+/// Moves the ends of leases and pauses back with the clock.
+fn move_ends(consumer: &Consumer<'_>, step: i64, now: i64) {
+    let pause_end = |end: i64| end.min((end + step).max(now));
+    // A lease may have begun since the step, so its consumer gets time to renew it.
+    let lease_end =
+        |end: i64| end.min((end + step).max(now + i64::from(consumer.queue.options.lease_time) * 1_000_000));
+    if let Some(before) = consumer.lock_if_busy(now) {
+        let mut after = before.clone();
+        after.not_before = after.not_before.map(pause_end);
+        after.lease.iter_mut().for_each(|lease| lease.expires_at = lease_end(lease.expires_at));
+        delivery_hints::replace_cursor(consumer, &before, &after);
+    }
+    let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+    for before in delivery::of_partition(tables, gid, pid) {
+        let due_at = if before.lease.is_some() { lease_end(before.due_at) } else { pause_end(before.due_at) };
+        if due_at < before.due_at && delivery::lock(tables, &before, IfLocked::Skip) == Lock::Held {
+            delivery::delete(tables, &before);
+            delivery_hints::store_delivery(consumer, &Delivery { due_at, ..before });
+        }
+    }
+}
