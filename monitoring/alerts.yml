@@ -88,6 +88,14 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}Group {{ $labels.group }} keeps {{ $value | humanize }} old messages of {{ $labels.queue }}"
           description: "Retention deletes nothing behind a message that a group has not settled. SELECT held FROM queen.maintenance names it. If that job rests before a retry, queen.run_now ends its pause. If nobody uses the group, drop it."
 
+      - alert: QueenDeletedUnread
+        expr: max by (queue, group, database) (increase(queen_deleted_unread_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}Retention has deleted messages of {{ $labels.queue }} that group {{ $labels.group }} had not settled"
+          description: "queen.problems() has their number. Raise retentionSeconds or maxWaitTimeSeconds, or use completedRetentionSeconds, which waits for the groups. The alert ends an hour after the last such deletion."
+
       - alert: QueenTimersOverdue
         expr: min by (database) (queen_timers_overdue) > 0
         for: 5m

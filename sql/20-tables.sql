@@ -10,6 +10,7 @@
 --                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< outcome            how the messages have ended that it has not completed
 --                    ├────< job_value          results and progress
+--                    ├────< missed_count       messages that were deleted unread, or came without their key
 --                    ├────< group_activity     when it was last active, for groupIdleSeconds
 --                    ├────< rate_window        its recent pops, for rateLimit
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
@@ -515,7 +516,7 @@ CREATE TABLE queen.replay_item (
     at_offset       bigint,
     error           text,
     done_at         timestamptz,
-    failed_again    boolean NOT NULL DEFAULT false,     -- the new message became a dead letter, which has been deleted
+    failed_again    boolean NOT NULL DEFAULT false,     -- the new message was not completed, and the evidence is deleted
     CONSTRAINT replay_item_pkey PRIMARY KEY (plan_id, n)
 ) USING heap WITH (fillfactor = 80);
 CREATE INDEX replay_item_dlq_id_idx ON queen.replay_item (dlq_id);
@@ -736,6 +737,17 @@ CREATE TABLE queen.dropped_duplicate (
 ) USING heap;
 CREATE INDEX dropped_duplicate_qid_idx ON queen.dropped_duplicate (qid);
 
+-- How many messages a group has missed, and why. Writers only insert, and maintain() merges the rows.
+CREATE TABLE queen.missed_count (
+    gid      bigint NOT NULL,
+    cause    text NOT NULL,                -- deleted_unread | undecrypted
+    at       timestamptz NOT NULL,
+    messages bigint NOT NULL
+) USING heap;
+CREATE INDEX missed_count_gid_idx ON queen.missed_count (gid);
+ALTER TABLE queen.missed_count SET (vacuum_truncate = off);
+ALTER TABLE queen.missed_count REPLICA IDENTITY FULL;
+
 -- The message counts of all consumer groups at one time (record_counts).
 CREATE TABLE queen.count_history (
     tenant uuid NOT NULL,
@@ -877,7 +889,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -19,6 +19,10 @@ series(name, labels, value) AS MATERIALIZED (
      UNION ALL
     SELECT 'queen_retention_behind_seconds', '[]', extract(epoch FROM behind) FROM queen.maintenance
      UNION ALL
+    SELECT 'queen_deleted_unread_total', json_build_array(json_build_array('queue', g.queue), json_build_array('group', g.consumer_group)),
+           g.deleted_unread
+      FROM queen.consumer_groups g
+     UNION ALL
     SELECT 'queen_retention_held_messages', json_build_array(json_build_array('queue', h.queue), json_build_array('group', h."group")), h.messages
       FROM queen.maintenance m, jsonb_to_recordset(m.held) h(queue text, "group" text, messages bigint)
      UNION ALL
@@ -92,6 +96,7 @@ SELECT json_agg(json_build_object(
        ('queen_lost_hints_total', 'Lost delivery hints that housekeeping has replaced.'),
        ('queen_retention_behind_seconds', 'For how long the current round of retention has been due.'),
        ('queen_retention_held_messages', 'Messages beyond completedRetentionSeconds that stay because of a group.'),
+       ('queen_deleted_unread_total', 'Messages that retention has deleted before the group had settled them.'),
        ('queen_timers_pending', 'Messages that are scheduled for later.'),
        ('queen_timers_overdue', 'Scheduled messages and runs of schedules that are more than 10 seconds late.'),
        ('queen_schedule_last_success_timestamp_seconds', 'Unix time at which the last completed run of the schedule was pushed, or 0.'),

@@ -68,6 +68,9 @@ fn apply(
     let changes = replaced.as_ref().map_or(changes, |(changes, _)| changes);
     let options =
         configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
+    for conflict in options.conflicts(changes) {
+        pgrx::warning!("{conflict}");
+    }
     if options.encryption_enabled && settings::key_ring().map_or(true, |ring| ring.is_empty()) {
         pgrx::warning!(
             "queue \"{}\" is encrypted, but no usable key is configured: pushes are refused until queen.encryption_keys \

@@ -12,7 +12,9 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{flow, hold, maintenance_progress, partition, replay_plan, stored_time, subscription, timer};
+use crate::tables::{
+    flow, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription, timer,
+};
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
 /// process has observed. It never waits: a row that is locked is being written with the new time.
@@ -50,6 +52,7 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
     }
     if step < 0 {
         flow::make_due(now);
+        job_value::date_back(now);
         timer::make_late_ones_due(now);
         replay_plan::restart_paces(now);
         transaction::wake_worker();

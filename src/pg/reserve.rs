@@ -6,8 +6,11 @@ use super::spi;
 use pgrx::pg_sys::{self, BlockNumber, ForkNumber, LOCKMODE, Oid, Relation};
 use std::ffi::c_char;
 
-/// The size of the whole reserve, as in the install script.
+/// The size of the reserve in the install script.
 const PAGES: BlockNumber = 256;
+/// What it gains for each further page of the table `partition`. Retention writes a row for each partition, and the next
+/// push a delivery hint.
+const PAGES_FOR_PARTITIONS: i64 = 2;
 /// What one call needs at most.
 const ROOM: u64 = 24;
 /// The reserve is filled again only if so many pages are free.
@@ -42,12 +45,60 @@ pub fn release_if_full() {
     make_room(reserve, 0);
 }
 
+/// Room for a long series of small rows.
+#[derive(Default)]
+pub struct Room {
+    rows: usize,
+}
+
+impl Room {
+    /// Takes more of the reserve if the disk is full. Returns `false` if only the pages are left that the call needs to end.
+    pub fn for_a_row(&mut self) -> bool {
+        const ROWS_BETWEEN_CHECKS: usize = 100;
+        if self.rows == 0 {
+            if find()
+                .is_some_and(|reserve| !make_room(reserve, 2 * ROOM as BlockNumber) && free_pages(reserve) < ROOM / 2)
+            {
+                return false;
+            }
+            self.rows = ROWS_BETWEEN_CHECKS;
+        }
+        self.rows -= 1;
+        true
+    }
+}
+
+/// After retention has freed pages on a full disk, gives up what the reserve has for partitions. Those pages serve only their
+/// own table, but the next pushes and pops also write to others.
+pub fn release_for_traffic() {
+    find()
+        .filter(|&reserve| free_pages(reserve) < 2 * ROOM)
+        .inspect(|&reserve| shorten(reserve, BlockNumber::MAX, PAGES));
+}
+
+pub fn is_disk_low() -> bool {
+    find().is_some_and(|reserve| free_pages(reserve) < PLENTY)
+}
+
 /// Fills the reserve again if the disk has room.
 pub fn refill() {
+    fill(PLENTY as i64 / 2);
+}
+
+/// Must be called when the table `partition` has begun a page.
+pub fn grow_with_partitions() {
+    fill(2 * PAGES_FOR_PARTITIONS);
+}
+
+fn fill(most_pages: i64) {
     if find().is_some_and(|reserve| free_pages(reserve) >= PLENTY) {
-        let statement = "INSERT INTO queen.reserve SELECT repeat('.', 500) \
-              FROM generate_series(pg_relation_size('queen.reserve') / 8192 + 1, $1)";
-        spi::execute("filling the reserve", statement, &[i64::from(PAGES).into()]);
+        let statement = "INSERT INTO queen.reserve SELECT repeat('.', 500) FROM generate_series(1, least($3, \
+            $1 + $2 * greatest(pg_relation_size('queen.partition') / 8192 - 1, 0) - pg_relation_size('queen.reserve') / 8192))";
+        spi::execute(
+            "filling the reserve",
+            statement,
+            &[i64::from(PAGES).into(), PAGES_FOR_PARTITIONS.into(), most_pages.into()],
+        );
     }
 }
 
@@ -78,14 +129,18 @@ fn free_pages(relation: Oid) -> u64 {
 fn make_room(reserve: Oid, keep: BlockNumber) -> bool {
     let missing = ROOM.saturating_sub(free_pages(reserve)) as BlockNumber;
     if missing > 0 {
-        // SAFETY: the relation is open, and has the lock that a truncation needs. No row of it is ever read.
-        with_relation(reserve, pg_sys::AccessExclusiveLock, |table, pages| unsafe {
-            if pages > keep {
-                pg_sys::ffi::pg_guard_ffi_boundary(|| RelationTruncate(table, pages.saturating_sub(missing).max(keep)));
-            }
-        });
+        shorten(reserve, missing, keep);
     }
     free_pages(reserve) >= ROOM
+}
+
+fn shorten(reserve: Oid, by: BlockNumber, keep: BlockNumber) {
+    // SAFETY: the relation is open, and has the lock that a truncation needs. No row of it is ever read.
+    with_relation(reserve, pg_sys::AccessExclusiveLock, |table, pages| unsafe {
+        if pages > keep {
+            pg_sys::ffi::pg_guard_ffi_boundary(|| RelationTruncate(table, pages.saturating_sub(by).max(keep)));
+        }
+    });
 }
 
 /// Makes the free space map and the visibility map cover the whole relation.

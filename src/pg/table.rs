@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 26],
+    slots: [OnceCell<RefCell<Table>>; 27],
 }
 
 macro_rules! tables {
@@ -445,5 +445,6 @@ impl Tables {
         23 first_poll;
         24 duplicate_commit;
         25 stored_time;
+        26 missed_count;
     }
 }

@@ -2,8 +2,10 @@
 //! for it, so a consumer can report progress beside its own open transaction. The newest row counts.
 
 use crate::pg::datum::Value;
-use crate::pg::index_scan::{Key, Visibility, eq};
+use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
+use crate::pg::spi;
 use crate::pg::table::Tables;
+use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -69,4 +71,31 @@ pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) ->
 pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).forward().map(|row| row.int8(3))
+}
+
+/// Returns the first offset in `offsets` with a result that was stored at or after `since`.
+pub fn first_result_since(
+    tables: &Tables,
+    (gid, pid): (i64, i64),
+    offsets: RangeInclusive<i64>,
+    since: i64,
+) -> Option<i64> {
+    let table = tables.job_value().borrow();
+    let keys = [
+        eq(1, Value::Int8(gid)),
+        eq(2, Value::Int8(pid)),
+        cmp(3, Compare::GreaterOrEqual, Value::Int8(*offsets.start())),
+        cmp(3, Compare::LessOrEqual, Value::Int8(*offsets.end())),
+        eq(4, Value::Bool(true)),
+    ];
+    let mut scan = table.scan(0, &keys, Visibility::CommittedNow);
+    let mut results = std::iter::from_fn(|| scan.forward().map(|row| (row.int8(2), row.int8(3))));
+    results.find(|&(_, at)| at >= since).map(|(offset, _)| offset)
+}
+
+/// Lets the age of results begin now if the clock was set back since they were stored.
+pub fn date_back(now: i64) {
+    let statement = "UPDATE queen.job_value SET at = $1, started_at = started_at - (at - $1) \
+        WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.job_value WHERE is_result AND at > $1 FOR UPDATE SKIP LOCKED))";
+    spi::execute("dating results", statement, &[spi::time(now)]);
 }

@@ -24,6 +24,7 @@ pub mod job_value;
 pub mod lease_count;
 pub mod maintenance_progress;
 pub mod message_fate;
+pub mod missed_count;
 pub mod new_name;
 pub mod newest_row;
 pub mod outcome;

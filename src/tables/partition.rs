@@ -5,11 +5,11 @@ use crate::pg::datum::Value;
 use crate::pg::hash::hashtext;
 use crate::pg::index_scan::{Compare, InProgress, Visibility, cmp, eq};
 use crate::pg::invalidation::queues_changed_at_once;
-use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid};
+use crate::pg::row::{IfLocked, Lock, Row, Strength, Tid, block_of};
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, spi, transaction, turn};
+use crate::pg::{clock, reserve, spi, transaction, turn};
 use crate::tables::new_name;
 use crate::tables::{queue, segment, transaction_id};
 use queen_core::id::{PartitionTag, partition_id};
@@ -204,6 +204,9 @@ fn create(tables: &Tables, qid: i64, name: &str) -> Partition {
         Value::Uuid(id),
         Value::Time(created_at),
     ]);
+    if tid.ip_posid == 1 && block_of(tid) > 0 {
+        reserve::grow_with_partitions();
+    }
     if priority::is_reserved(name) {
         queues_changed_at_once();
     }

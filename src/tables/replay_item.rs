@@ -42,6 +42,23 @@ pub fn partitions_of_open_canaries() -> HashSet<u128> {
     spi::select("reading canaries", statement, &[], |row| read_id(&row[1])).into_iter().flatten().collect()
 }
 
+/// Marks the messages of open canaries at these offsets as failed again, unless `is_completed` holds for group and offset.
+pub fn fail_canaries_unless(partition_id: u128, first: i64, last: i64, is_completed: impl Fn(&str, i64) -> bool) {
+    let statement = "SELECT i.plan_id, i.n, i.consumer_group, i.at_offset FROM queen.replay_plan p \
+          CROSS JOIN LATERAL (SELECT * FROM queen.replay_item WHERE plan_id = p.plan_id AND n < p.canary OFFSET 0) i \
+          WHERE p.state IN ('planned', 'approved', 'running', 'paused', 'canary_done') \
+            AND i.to_partition_id = $1 AND i.at_offset BETWEEN $2 AND $3 AND NOT i.failed_again";
+    let items =
+        spi::query("reading canaries", statement, &[uuid(partition_id).into(), first.into(), last.into()], |row| {
+            Ok((read_id(&row[1])?.zip(row[2].value::<i32>()?))
+                .zip(row[3].value::<String>()?.zip(row[4].value::<i64>()?)))
+        });
+    for ((plan_id, n), _) in items.into_iter().flatten().filter(|(_, (group, offset))| !is_completed(group, *offset)) {
+        let statement = "UPDATE queen.replay_item SET failed_again = true WHERE plan_id = $1 AND n = $2";
+        spi::execute("recording the outcome of a canary", statement, &[uuid(plan_id).into(), n.into()]);
+    }
+}
+
 /// Stores the outcomes of replays, counts them in their replay plan's totals, and records them in the audit log.
 pub fn save_outcomes(plan_id: u128, actor: &str, outcomes: &[Outcome], done_at: i64) {
     // The redundant bounds on the item number `i.n` keep PostgreSQL from reading all items of the replay plan.

@@ -6,15 +6,15 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// A file system of 24 MB, in memory.
+/// A file system in memory.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     /// Returns `None` if this user may not mount one.
-    fn mount(cluster: &Cluster) -> Option<Self> {
+    fn mount(cluster: &Cluster, size: &str) -> Option<Self> {
         let folder = cluster.socket_dir().join("small");
         std::fs::create_dir(&folder).expect("a folder");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(&folder).status();
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", size, "tmpfs"]).arg(&folder).status();
         if !mounted.is_ok_and(|status| status.success()) {
             eprintln!("skipped: this user may not mount a file system");
             return None;
@@ -46,7 +46,7 @@ const VACUUM: &str = "VACUUM queen.segment, queen.transaction_id";
 
 async fn pushes_work_again_after(remedy: &[&str]) {
     let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("autovacuum", "off")]);
-    let Some(disk) = SmallDisk::mount(&cluster) else { return };
+    let Some(disk) = SmallDisk::mount(&cluster, "size=24m") else { return };
     cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
     cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
     cluster.psql("shop", "CREATE EXTENSION queen");
@@ -102,4 +102,41 @@ async fn a_shorter_retention_frees_a_full_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_drop_of_a_queue_frees_a_full_disk() {
     pushes_work_again_after(&["SELECT queen.drop_queue('q')"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
+    let cluster = Cluster::start_with(&[queen_tests::NO_BACKGROUND_WORKER, ("autovacuum", "off")]);
+    let Some(disk) = SmallDisk::mount(&cluster, "size=96m") else { return };
+    cluster.psql("postgres", &format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display()));
+    cluster.psql("postgres", "CREATE DATABASE shop TABLESPACE small");
+    cluster.psql("shop", "CREATE EXTENSION queen; SELECT queen.pop('q'), queen.push('other', '1')");
+    let session = Session::open(&cluster, "shop").await;
+    session.run("SET statement_timeout = '10 min'").await;
+    let push = |round: i32| {
+        format!(
+            "SELECT count(queen.push('q', (SELECT to_jsonb(string_agg(md5(random()::text || n), '')) FROM generate_series(1, 16)), n::text))
+               FROM generate_series({0}, {0} + 999) n",
+            round % 50 * 1000
+        )
+    };
+    let mut rounds = 0;
+    while session.try_rows(&push(rounds)).await.inspect_err(|error| assert_eq!(sqlstate(error), "53100")).is_ok() {
+        rounds += 1;
+    }
+    assert_eq!(session.number("SELECT count(*) FROM queen.partition").await, 50_001);
+    session.wait_for("SELECT max(created_at) < now() - interval '1 s' FROM queen.segment").await;
+    disk.fill();
+    session.run(r#"SELECT queen.configure('q', '{"retentionSeconds": 1}')"#).await;
+    assert_eq!(session.number("SELECT queen.maintain() ->> 'messagesRemoved'").await, i64::from(rounds) * 1000);
+    let manual = include_str!("../../docs/guides/operate.md");
+    let vacuum = manual.split("vacuum='").nth(1).and_then(|rest| rest.split('\'').next()).expect("the command");
+    for statement in [vacuum, "SELECT pg_current_xact_id()", vacuum] {
+        session.run(statement).await;
+    }
+    for round in 0..20 {
+        session.run(&push(round)).await;
+    }
+    assert_eq!(session.pop("'q', batch => 100, max_partitions => 0").await.len(), 100);
+    assert_eq!(session.pop("'other'").await.len(), 1);
 }

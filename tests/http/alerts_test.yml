@@ -106,3 +106,21 @@ tests:
         exp_samples:
           - labels: '{alertname="PolicyFailure", queue="q", severity="critical"}'
             value: 1
+
+  - name: messages that were deleted unread warn for an hour
+    interval: 1m
+    input_series:
+      - series: 'queen_deleted_unread_total{queue="q", group="g"}'
+        values: 7 7 8+0x70
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{alertname="QueenDeletedUnread", queue="q", severity="warning"}'
+            value: 1
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 65m
+        exp_samples: []

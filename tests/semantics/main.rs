@@ -10,6 +10,7 @@ mod poison;
 mod push_checks;
 mod push_order;
 mod repeated_acks;
+mod retention_losses;
 mod support;
 
 mod ack;

@@ -18,6 +18,7 @@
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
+-- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -133,6 +134,10 @@ BEGIN
         SELECT * FROM queen.replay_plan p
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
+    missed AS MATERIALIZED (
+        SELECT q.name AS queue, s.name AS consumer_group, m.cause, sum(m.messages) AS messages, min(m.at) AS since
+          FROM queen.missed_count m JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid)
+         WHERE q.tenant = me AND m.at > now - interval '24 hours' GROUP BY 1, 2, 3),
     -- Messages with the number of their deliveries that have ended without an answer.
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, nullif(g.options::json ->> 'maxDeliveries', '0') AS most, m.*
@@ -193,6 +198,13 @@ BEGIN
           CROSS JOIN LATERAL (SELECT * FROM queen.partition_extent w WHERE w.pid = a.pid OFFSET 0) e
            JOIN queen.queue q ON q.qid = e.qid AND q.tenant = me
           WHERE e.last_write_at > now GROUP BY q.name ORDER BY count(*) DESC, q.name LIMIT 10)
+         UNION ALL
+        (SELECT warning, m.messages, 2, m.since, json_build_object(
+                    'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
+                    'text', format('Retention has deleted %s message(s) of queue %s before group %s had settled them. Raise '
+                                   'retentionSeconds or maxWaitTimeSeconds, or use completedRetentionSeconds, which waits for the groups.',
+                                   m.messages, m.queue, m.consumer_group))
+           FROM missed m WHERE m.cause = 'deleted_unread' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
          UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),

@@ -1,7 +1,8 @@
 -- Part of other functions: returns the outcomes of the first messages of a replay plan.
 --
 -- The function reports what the consumer group of each dead letter has done with the replayed message. A message that
--- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed.
+-- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed. So does
+-- one that has ended in another way than by a completion: dropped, expired, cancelled, skipped or deleted unread.
 --
 -- Arguments:
 --   id    Id of the replay plan.
@@ -30,6 +31,8 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
         SELECT i.state,
                i.state IN ('moved', 'duplicate') AS there,
                i.failed_again OR
+               (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
+                 WHERE o.gid = p.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
                EXISTS (SELECT FROM queen.dead_letter_record r
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,

@@ -56,6 +56,8 @@ BEGIN
            i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
            CASE WHEN NOT i.is_there THEN NULL
                 WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
+                WHEN (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
+                       WHERE o.gid = g.gid AND o.pid = t.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) THEN 'failed_again'
                 WHEN g.gid IS NULL THEN 'unknown'
                 WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
                 WHEN c.unconfirmed @> i.at_offset THEN 'waiting'

@@ -20,7 +20,8 @@
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
 --           replay.
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
---           "settled", "stillPending"}, for the messages of the canary.
+--           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
+--           completion, also by a seek, a cancel or retention.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.

@@ -2,18 +2,20 @@
 //! table row (a segment) are only deleted together.
 
 use super::empty_partitions::{Removals, reader_to_remember};
+use super::losses::Losses;
 use crate::broker::outcomes::watch::Lookout;
+use crate::broker::position::Consumer;
 use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
 use crate::broker::storage::{delivery_hints, late_ids};
 use crate::error::Result;
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction};
+use crate::pg::{clock, reserve, transaction};
 use crate::tables::maintenance_progress::Held;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{group_offsets, overlap, segment, stored_time, subscription, transaction_id};
+use crate::tables::{group_offsets, job_value, overlap, segment, stored_time, subscription, transaction_id};
 use std::cell::LazyCell;
 use std::ops::Deref;
 
@@ -30,6 +32,8 @@ pub struct Removed {
     pub took: i64,
     /// Whether a partition's turn has ended before all its expired messages were deleted.
     pub has_left_some: bool,
+    /// Whether it has stopped, because the disk had no room to record a deletion.
+    pub lacked_room: bool,
     /// What groups have kept retention from deleting.
     pub held: Vec<Held>,
 }
@@ -62,22 +66,42 @@ pub fn apply(
     }
     let groups = subscription::of_queue(tables, queue.qid);
     let (mut removals, mut stopped_at) = (Removals::default(), None);
-    for partition in partition::all_after(tables, queue.qid, after) {
+    let (mut losses, mut room) = (Losses::default(), reserve::Room::default());
+    for partition in in_turn(tables, queue, after, until) {
         let readers = LazyCell::new(|| Readers::of(tables, queue, &partition, &groups));
         let slowest = LazyCell::new(|| {
             let settled = readers.all.iter().map(|reader| (reader.settled_upto(), reader.group.gid));
             settled.min().filter(|_| readers.is_certain)
         });
         let first_in_use = LazyCell::new(|| readers.all.iter().filter_map(|reader| first_in_use(reader, age?)).min());
+        let is_older = |head: &Head, limit: Option<i64>| {
+            limit.is_some_and(|time| stored_time::of(tables, partition.pid, head.end, head.created_at, now) < time)
+        };
+        let is_too_old = |head: &Head| {
+            is_older(head, evict) || (is_older(head, age) && first_in_use.is_none_or(|first| head.end < first))
+        };
         let is_expired = |head: &Head| {
-            let stored_at = stored_time::of(tables, partition.pid, head.end, head.created_at, now);
-            let is_older = |limit: Option<i64>| limit.is_some_and(|time| stored_at < time);
-            is_older(evict)
-                || (is_older(completed) && slowest.is_some_and(|(settled, _)| head.end <= settled))
-                || (is_older(age) && first_in_use.is_none_or(|first| head.end < first))
+            is_too_old(head) || (is_older(head, completed) && slowest.is_some_and(|(settled, _)| head.end <= settled))
+        };
+        let mut lacks_room = false;
+        let deletable = |expired: &[Head]| {
+            lacks_room = !room.for_a_row();
+            let too_old = expired.partition_point(is_too_old);
+            if lacks_room { 0 } else { too_old + before_fresh_result(&readers, &expired[too_old..], completed) }
+        };
+        let before_deletion = |deleted: &[Head]| {
+            if is_too_old(&deleted[0]) {
+                losses.count_unread(&readers, deleted);
+            }
+            losses.judge_canaries(&readers, &partition, deleted[0].base, deleted[deleted.len() - 1].end);
         };
         let turn_ends = until.map(|until| until.max(clock::steady() + SHORTEST_TURN));
-        let trimmed = trim(tables, queue, &partition, is_expired, turn_ends, removed);
+        let trimmed =
+            trim(tables, queue, &partition, Rules { is_expired, deletable, before_deletion }, turn_ends, removed);
+        if lacks_room {
+            removed.lacked_room = true;
+            break;
+        }
         if age.or(evict).is_some() {
             end_pauses_of_deleted(tables, &partition, &readers);
         }
@@ -110,8 +134,46 @@ pub fn apply(
             break;
         }
     }
+    losses.finish(tables);
     removals.finish(tables, queue.qid);
     Ok(stopped_at)
+}
+
+/// On a full disk, the room may not last for all partitions, so a call without a deadline begins with the longest.
+fn in_turn<'t>(
+    tables: &'t Tables,
+    queue: &Queue,
+    after: i64,
+    until: Option<i64>,
+) -> Box<dyn Iterator<Item = Partition> + 't> {
+    let partitions = partition::all_after(tables, queue.qid, after);
+    if until.is_some() || !reserve::is_disk_low() {
+        return Box::new(partitions);
+    }
+    let mut pids: Vec<i64> = partitions.map(|partition| partition.pid).collect();
+    pids.sort_by_cached_key(|&pid| segment::trimmed(tables, pid) - overlap::settled_tail(tables, pid).offset);
+    Box::new(pids.into_iter().filter_map(|pid| partition::by_pid(tables, pid)))
+}
+
+/// Returns how many of the segments lie before the first result that was stored at or after the time `since`.
+fn before_fresh_result(readers: &Readers<'_>, segments: &[Head], since: Option<i64>) -> usize {
+    let fresh_of = |reader: &Consumer<'_>| {
+        job_value::first_result_since(
+            reader.tables,
+            reader.ids(),
+            segments.first()?.base..=segments.last()?.end,
+            since?,
+        )
+    };
+    let fresh = readers.all.iter().filter_map(fresh_of).min().unwrap_or(i64::MAX);
+    segments.partition_point(|head| head.end < fresh)
+}
+
+struct Rules<E, D, B> {
+    is_expired: E,
+    /// Returns how many of the first of these expired segments may go.
+    deletable: D,
+    before_deletion: B,
 }
 
 /// Lets the groups go on that wait in an ordered partition for the retry of a message which is deleted. A cursor that is
@@ -145,10 +207,11 @@ fn trim(
     tables: &Tables,
     queue: &Queue,
     partition: &Partition,
-    is_expired: impl Fn(&Head) -> bool,
+    rules: Rules<impl Fn(&Head) -> bool, impl FnMut(&[Head]) -> usize, impl FnMut(&[Head])>,
     until: Option<i64>,
     removed: &mut Removed,
 ) -> Trimmed {
+    let Rules { is_expired, mut deletable, mut before_deletion } = rules;
     // Begin behind the rows that are deleted already, which the index keeps until vacuum.
     let first = segment::trimmed(tables, partition.pid) + 1;
     let mut oldest = None;
@@ -175,7 +238,11 @@ fn trim(
         if expired.is_empty() {
             break at_end;
         }
-        if !partition::keep(tables, partition) {
+        let ready = deletable(&expired);
+        // No group is to blame for what stays behind a spared segment.
+        let at_end = if ready < expired.len() { Trimmed::Done } else { at_end };
+        expired.truncate(ready);
+        if expired.is_empty() || !partition::keep(tables, partition) {
             break Trimmed::Done;
         }
         // A flow's members commit with their messages, so look for them after the segments.
@@ -189,6 +256,7 @@ fn trim(
             expired.truncate(ready);
         }
         let Some(last) = expired.last() else { break Trimmed::Done };
+        before_deletion(&expired);
         for head in &expired {
             forget_ids(tables, partition, head);
             removed.segments += 1;

@@ -22,8 +22,8 @@ use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
-    compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets, queue,
-    rate_window, stored_time, worker_claim, worker_report,
+    compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets,
+    missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -119,6 +119,16 @@ pub fn run_all(tables: &Tables, tenant: u128) -> Result<Option<(Removed, Tidied)
         idle::drop_idle(tables, &queue)?;
         retention::apply(tables, &queue, 0, None, EmptyPartition::Keep, &mut removed)?;
     }
+    if removed.lacked_room {
+        pgrx::warning!(
+            "the disk is full, so maintenance has stopped early. It keeps what it has deleted; vacuum, and call it again"
+        );
+        return Ok(Some((removed, Tidied::default())));
+    }
+    if removed.messages > 0 {
+        reserve::release_for_traffic();
+    }
+    reserve::release_if_full();
     record_held(tables, &visited, &removed.held);
     lost_hints::heal(tables, Some(tenant));
     let [processed, ..] = old_records::KINDS.map(old_records::delete_all);
@@ -160,6 +170,9 @@ fn apply_retention(progress: &mut Progress, until: i64) -> bool {
         let mut removed = Removed::default();
         let applied = attempt(|| apply_retention_to(qid, progress.pid, until, &mut removed));
         progress.deleting += removed.took;
+        if removed.lacked_room {
+            pgrx::warning!("the disk is full, so retention has left some expired messages");
+        }
         progress.has_left_some |= removed.has_left_some;
         removed.held.iter().for_each(|held| held.add_to(&mut progress.held_so_far));
         match applied {
@@ -244,6 +257,7 @@ const TIDY: [fn() -> i64; 6] = [
     || {
         rate_window::remove_unused(&Tables::default());
         merge_counters();
+        missed_count::merge();
         stored_time::remove_unused();
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();

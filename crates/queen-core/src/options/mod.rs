@@ -2,6 +2,7 @@
 
 mod audited;
 mod change;
+mod conflicts;
 mod declaration;
 mod defaults;
 mod derived;

@@ -81,7 +81,8 @@ queue_options! {
         audit: Audit::Values, effect: NEEDS_RETENTION;
 
     /// Deletes older messages that every group has consumed. A queue without groups keeps everything. A batch is deleted when
-    /// all of it is consumed, and an unsettled message keeps all later ones of its partition. 0 means never.
+    /// all of it is consumed, and an unsettled message keeps all later ones of its partition. So does a
+    /// job whose result is younger than this. 0 means never.
     "completedRetentionSeconds" => completed_retention_seconds: i32 = 0, NOT_NEGATIVE, Storage,
         audit: Audit::Values, effect: NEEDS_RETENTION;
 

@@ -94,6 +94,7 @@ impl JobQueue<'_> {
                 return Answer { mode: Mode::Refused, notes: vec![problem] };
             }
         }
+        let known_conflicts = self.options.conflicts("{}");
         if is_new {
             self.set_up(settings);
         }
@@ -102,6 +103,9 @@ impl JobQueue<'_> {
         if let Some(target) = &settings.dead_letter_to {
             self.options.dead_letter_to.clone_from(target);
         }
+        answer
+            .notes
+            .extend(self.options.conflicts("{}").into_iter().filter(|conflict| !known_conflicts.contains(conflict)));
         answer
     }
 

@@ -1,0 +1,56 @@
+//! Records what retention takes from groups, before it deletes the evidence.
+
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::{Progress, Readers, State};
+use crate::pg::clock;
+use crate::pg::table::Tables;
+use crate::tables::missed_count::{self, Cause};
+use crate::tables::partition::Partition;
+use crate::tables::segment::Head;
+use crate::tables::{outcome, replay_item};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, HashSet};
+
+/// The losses of one queue in one transaction.
+#[derive(Default)]
+pub struct Losses {
+    /// By group.
+    unread: BTreeMap<i64, i64>,
+    canary_partitions: OnceCell<HashSet<u128>>,
+}
+
+impl Losses {
+    /// Counts the messages of these segments that each reader has not settled.
+    pub fn count_unread(&mut self, readers: &Readers<'_>, segments: &[Head]) {
+        let between = |(first, last): (i64, i64)| -> i64 {
+            let from_first = &segments[segments.partition_point(|head| head.end < first)..];
+            let parts = from_first.iter().take_while(|head| head.base <= last);
+            parts.map(|head| head.end.min(last) - head.base.max(first) + 1).sum()
+        };
+        for reader in &readers.all {
+            let Progress { upto, unsettled, .. } = reader.progress(clock::now());
+            let ranges = unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]);
+            *self.unread.entry(reader.group.gid).or_default() += ranges.map(between).sum::<i64>();
+        }
+    }
+
+    /// A canary's message at the offsets `first..=last` that its group has not completed must not look so afterwards.
+    pub fn judge_canaries(&self, readers: &Readers<'_>, partition: &Partition, first: i64, last: i64) {
+        if !self.canary_partitions.get_or_init(replay_item::partitions_of_open_canaries).contains(&partition.id) {
+            return;
+        }
+        replay_item::fail_canaries_unless(partition.id, first, last, |group, offset| {
+            let has_completed = |reader: &Consumer<'_>| {
+                matches!(reader.state_of(offset), State::Settled)
+                    && outcome::find(reader.tables, reader.group.gid, partition.pid, offset).is_none()
+            };
+            readers.all.iter().find(|reader| reader.group.name == group).is_some_and(has_completed)
+        });
+    }
+
+    pub fn finish(self, tables: &Tables) {
+        for (gid, messages) in self.unread.into_iter().filter(|&(_, messages)| messages > 0) {
+            missed_count::add(tables, gid, Cause::DeletedUnread, messages);
+        }
+    }
+}
