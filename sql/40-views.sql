@@ -6,6 +6,28 @@
 -- entry of an index, and not all segments. More expensive columns are separate subqueries, so the planner skips them if
 -- the column is not selected.
 
+-- Internal: every stored value that can be encrypted. A test compares this list with the catalog. No role may select from
+-- this view. is_encrypted is NULL for a segment, whose messages say so themselves.
+CREATE VIEW queen.encryptable_value (place, tenant, queue, value, is_encrypted) AS
+SELECT 'messages', q.tenant, q.name, s.data, NULL::boolean
+  FROM queen.segment s JOIN queen.partition p USING (pid) JOIN queen.queue q USING (qid)
+ UNION ALL
+SELECT CASE WHEN t.cron IS NULL THEN 'scheduled messages' ELSE 'schedules' END, t.tenant, t.queue, convert_to(t.payload, 'UTF8'), t.is_encrypted
+  FROM queen.timer t WHERE t.runs_left IS DISTINCT FROM 0
+ UNION ALL
+SELECT CASE WHEN r.status IN ('pending', 'approved') THEN 'dead letters' ELSE 'closed dead letters' END, r.tenant, r.queue, r.payload, r.is_encrypted
+  FROM queen.dead_letter_record r
+ UNION ALL
+SELECT 'planned repairs', p.tenant, p.queue, p.repair_payload, coalesce(p.repair_is_encrypted, false)
+  FROM queen.replay_plan p WHERE p.repair_payload IS NOT NULL
+ UNION ALL
+SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f.is_encrypted
+  FROM queen.flow f WHERE f.payload IS NOT NULL
+ UNION ALL
+SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
+  FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
+COMMENT ON VIEW queen.encryptable_value IS 'Part of needed_keys and verify: every stored value that can be encrypted.';
+
 -- Internal: the first and the last offset of each partition. No role may select from this view.
 CREATE VIEW queen.partition_extent AS
 SELECT p.qid,

@@ -179,6 +179,7 @@ sql_functions! {
     queen_rate => Reads api::push_counts::rate;
     queen_partition_list => Reads api::partition_list::partition_list;
     queen_added_columns => Reads api::verify::added_columns;
+    queen_keys_of => Reads api::verify::keys_of;
     queen_verify => Reads api::verify::verify;
     queen_seek => Writes api::group::seek;
     queen_seek_preview => Reads api::group::seek_preview;

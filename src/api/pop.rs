@@ -3,9 +3,9 @@
 use crate::api::arguments;
 use crate::broker::consume::choose_partitions::Search;
 use crate::broker::consume::claim::{Batch, ClaimRequest};
+use crate::broker::consume::payloads::Payloads;
 use crate::broker::consume::pop_notices;
 use crate::broker::consume::read::POP_BYTES;
-use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
@@ -279,9 +279,9 @@ fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Fram
 fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<usize> {
     let mut bytes = 0;
     let with_jsonb = options.jsonb_payload.unwrap_or(true);
-    let opener = Opener::new();
+    let mut payloads = Payloads::new();
     each_message(batches, |batch, offset, created_at, frame| {
-        let (text, _) = opener.open(frame.payload, frame.encrypted)?;
+        let (text, _) = payloads.open(batch, frame)?;
         bytes += text.len();
         let mut buffer = [0; 36];
         rows.put(&[
@@ -305,12 +305,13 @@ fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<
         ]);
         Ok(())
     })?;
+    payloads.finish();
     Ok(bytes)
 }
 
 /// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.
 pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
-    let opener = Opener::new();
+    let mut payloads = Payloads::new();
     let mut out = String::with_capacity(4096);
     out.push('[');
     for batch in batches {
@@ -335,7 +336,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
                     Some(transaction_id) => push_string(&mut out, transaction_id),
                     None => out.extend(["\"", id, "\""]),
                 }
-                let (payload, _) = opener.open(frame.payload, frame.encrypted)?;
+                let (payload, _) = payloads.open(batch, frame)?;
                 let headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok()).unwrap_or("null");
                 out.extend([",\"payload\":", &payload, ",\"headers\":", headers, &end]);
                 if offset == batch.first {
@@ -348,6 +349,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
         }
     }
     out.push(']');
+    payloads.finish();
     Ok(out)
 }
 
@@ -356,7 +358,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
 /// the order of keys.
 fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
     let batches = &search.found;
-    let opener = Opener::new();
+    let mut payloads = Payloads::new();
     let mut out = String::with_capacity(4096);
     out.push_str("{\"leaseId\":");
     push_id(&mut out, batches.first().and_then(|b| b.lease));
@@ -399,7 +401,7 @@ fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
                 out.push_str(",\"headers\":");
                 out.push_str(headers);
             }
-            let (text, is_encrypted) = opener.open(frame.payload, frame.encrypted)?;
+            let (text, is_encrypted) = payloads.open(batch, frame)?;
             if is_encrypted {
                 out.push_str(",\"isEncrypted\":true");
             }
@@ -421,6 +423,7 @@ fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
         out.push_str(",\"conflationConflict\":true");
     }
     out.push('}');
+    payloads.finish();
     Ok(call.value(Value::Text(&out)))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::broker::inspect::verify;
 use crate::broker::produce::cron;
+use crate::broker::storage::encryption::required_keys;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
@@ -12,7 +13,10 @@ use crate::settings;
 use crate::tables::added_columns::{self, AddedColumn};
 use pgrx::pg_sys::Datum;
 use queen_core::id;
+use queen_core::secrets::envelope::is_envelope;
 use queen_core::segment::Segment;
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 
 /// The uncompressed size at which 0.1.0 and 0.0.1 began another segment.
 const LARGEST_SEGMENT_BYTES: usize = 32 << 20;
@@ -33,6 +37,40 @@ pub fn verify(call: &Call, args: VerifyArguments<'_>) -> Result<Datum> {
             rows.put(&[Value::Null, Value::Null, Value::Text(&problem)]);
         }
     }
+    rows.done()
+}
+
+arguments! {
+    pub struct KeysOfArguments<'a> {
+        value: &'a [u8],
+        is_encrypted: Option<bool>,
+    }
+}
+
+pub fn keys_of(call: &Call, args: KeysOfArguments<'_>) -> Result<Datum> {
+    let (keys, mut counts) = (LazyCell::new(required_keys), BTreeMap::<Option<&str>, i64>::new());
+    let mut count = |payload: &[u8], is_encrypted: bool| -> Result<()> {
+        let text = std::str::from_utf8(payload).unwrap_or_default();
+        if is_encrypted || is_envelope(text) {
+            let key = keys.as_ref().map_err(Clone::clone)?.key_of(text);
+            if is_encrypted || key.is_some() {
+                *counts.entry(key).or_default() += 1;
+            }
+        }
+        Ok(())
+    };
+    if let Some(is_encrypted) = args.is_encrypted {
+        count(args.value, is_encrypted)?;
+    } else {
+        let segment = Segment::parse(args.value)?;
+        let opened = segment.decompress()?;
+        for i in 0..segment.len() {
+            let frame = opened.frame(i)?;
+            count(frame.payload, frame.encrypted)?;
+        }
+    }
+    let mut rows = call.rows();
+    counts.into_iter().for_each(|(key, payloads)| rows.put(&[Value::opt_text(key), Value::Int8(payloads)]));
     rows.done()
 }
 

@@ -576,7 +576,10 @@ async fn a_failed_replay_does_not_stop_the_plan_and_every_outcome_is_counted() {
     // t2 stays pending, because the message with its transaction id may come from any producer.
     assert_eq!(db.rows("SELECT status FROM queen.dead_letter_record WHERE transaction_id = 't2'").await, "pending");
     assert_eq!(db.rows("SELECT count(*) FROM queen.messages('q') WHERE transaction_id LIKE 'dlq:%'").await, "3");
-    db.verify().await;
+    assert_eq!(
+        db.rows("SELECT problem FROM queen.verify()").await,
+        "a value among the dead letters of queue \"q\" (1 in all) is encrypted with a key that is not configured"
+    );
 }
 
 #[queen_tests::on_both_engines]

@@ -6,6 +6,7 @@ mod cancel_by_id;
 mod clock_steps;
 mod dlq_reopen_and_stop;
 mod group_start;
+mod key_rotation;
 mod poison;
 mod push_checks;
 mod push_order;

@@ -39,7 +39,7 @@ DECLARE
     max_records constant int := 1000000;
     me          constant uuid := queen.current_tenant();
     open_states constant text[] := CASE WHEN filter IS NULL THEN ARRAY['pending', 'approved'] ELSE ARRAY['pending'] END;
-    audit_note  constant jsonb := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', filter));
+    audit_note  jsonb;
     done bigint;
     guarded text;
 BEGIN
@@ -93,6 +93,7 @@ BEGIN
         RAISE EXCEPTION 'a second person must approve discards in queue "%", which has requireDiscardApproval', guarded
               USING ERRCODE = 'QN022', HINT = 'Ask with queen.dlq_request_discard, or with queen dlq discard --request.';
     END IF;
+    audit_note := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', queen.recorded_filter(filter, ids)));
     WITH discarded AS (
         UPDATE queen.dead_letter_record r SET status = 'discarded'
          WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)

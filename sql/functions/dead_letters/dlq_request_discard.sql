@@ -37,6 +37,7 @@ BEGIN
     ELSIF cardinality(queues) > 1 THEN
         RAISE EXCEPTION 'the dead letters are of % queues; make a request for each', cardinality(queues) USING ERRCODE = '22023';
     END IF;
+    filter := queen.recorded_filter(filter, ids);
     INSERT INTO queen.discard_request
     VALUES (gen_random_uuid(), me, queues[1], cardinality(ids), cause, note, filter, queen.actor(), clock_timestamp(),
             clock_timestamp() + interval '24 hours', ids)

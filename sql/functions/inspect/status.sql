@@ -19,6 +19,7 @@
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
 -- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
+-- - undecrypted (critical): within the last day, a group has got messages whose key is not configured.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -205,6 +206,13 @@ BEGIN
                                    'retentionSeconds or maxWaitTimeSeconds, or use completedRetentionSeconds, which waits for the groups.',
                                    m.messages, m.queue, m.consumer_group))
            FROM missed m WHERE m.cause = 'deleted_unread' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
+         UNION ALL
+        (SELECT critical, m.messages, 2, m.since, json_build_object(
+                    'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
+                    'text', format('Group %s has got %s message(s) of queue %s still encrypted, because their key is not configured. '
+                                   'Add the key, and move the group back with queen.seek before retention deletes them.',
+                                   m.consumer_group, m.messages, m.queue))
+           FROM missed m WHERE m.cause = 'undecrypted' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
          UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),

@@ -179,7 +179,7 @@ BEGIN
     plan.state := 'planned';
     plan.reason := dlq_plan.reason;
     plan.remediation := dlq_plan.remediation;
-    plan.selection := coalesce(filter, jsonb_build_object('ids', cardinality(ids)));
+    plan.selection := coalesce(queen.recorded_filter(filter, chosen), jsonb_build_object('ids', cardinality(ids)));
     plan.queue := CASE jsonb_array_length(queues) WHEN 0 THEN filter ->> 'queue' WHEN 1 THEN queues -> 0 ->> 'queue' END;
     plan.to_queue := queen.replay_destination(dlq_plan.to_queue);
     -- Drop the outer spaces, unless a partition has them.

@@ -6,6 +6,7 @@ pub mod lost_hints;
 pub mod matching_queues;
 pub mod next;
 pub mod next_delivery;
+pub mod payloads;
 pub mod pop_notices;
 mod quiet;
 pub mod read;

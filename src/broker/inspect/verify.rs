@@ -2,7 +2,7 @@
 //! is checked again before it is reported.
 
 use crate::broker::position::Consumer;
-use crate::broker::storage::encryption::Opener;
+use crate::broker::storage::encryption::{Opener, required_keys};
 use crate::error::Result;
 use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
@@ -46,8 +46,23 @@ pub fn verify(tables: &Tables, tenant: u128, only_queue: Option<&str>, mut repor
     if let Some(hold) = hold::current().filter(|hold| !matches!(hold, Hold::Subscription(_))) {
         report(Problem { partition_id: None, base: None, text: hold.to_string() });
     }
-    compare_tables(tenant, only_queue).into_iter().for_each(report);
+    compare_tables(tenant, only_queue).into_iter().chain(missing_keys(tenant, only_queue)).for_each(report);
     Ok(())
+}
+
+/// Leaves out messages and schedules, of which each gets a problem of its own.
+fn missing_keys(tenant: u128, queue: Option<&str>) -> Vec<Problem> {
+    if required_keys().is_err() {
+        return Vec::new();
+    }
+    let statement = "SELECT format('a value among the %s of queue \"%s\" (%s in all) is encrypted with a key that is not configured', \
+        v.place, v.queue, count(*)) \
+        FROM queen.encryptable_value v CROSS JOIN LATERAL queen.keys_of(v.value, v.is_encrypted) k \
+        WHERE v.is_encrypted AND v.place <> 'schedules' AND v.tenant = $1 AND ($2 IS NULL OR v.queue = $2) AND k.key_id IS NULL \
+        GROUP BY v.queue, v.place ORDER BY v.queue, v.place";
+    spi::select("looking for missing keys", statement, &[spi::uuid(tenant).into(), queue.into()], |row| {
+        Ok(Problem { partition_id: None, base: None, text: row[1].value()?.unwrap_or_default() })
+    })
 }
 
 fn compare_tables(tenant: u128, queue: Option<&str>) -> Vec<Problem> {

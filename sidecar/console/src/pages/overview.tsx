@@ -147,6 +147,7 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
         case "partitions_held": return { title: `Empty partitions of ${queue} cannot be removed`, detail: text, action: look }
         case "dated_ahead": return { title: `Messages of ${queue} are dated in the future`, detail: text, action: look }
         case "deleted_unread": return { title: `Messages of ${queue} were deleted unread`, detail: text, action: look }
+        case "undecrypted": return { title: `Messages of ${queue} were delivered without their key`, detail: text, action: look }
         case "retention_held": return { title: `Old messages of ${queue} cannot be deleted`, detail: text, action: look }
         case "push_maintenance": return { title: "Push maintenance is on", detail: "New messages are kept in files and stored when it ends." }
         case "pop_maintenance": return { title: "Pop maintenance is on", detail: "Consumers get no messages." }

@@ -100,6 +100,7 @@ pub struct Batch {
     pub queue: String,
     pub partition: Partition,
     pub group: String,
+    pub gid: i64,
     pub first: i64,
     pub last: i64,
     pub lease: Option<u128>,
@@ -120,7 +121,8 @@ impl Batch {
         let Messages { segments, first, last, .. } = found;
         let (queue, group) = (consumer.queue.name.clone(), consumer.group.name.clone());
         let partition = consumer.partition.clone();
-        Batch { queue, partition, group, first, last, lease, attempt, failures, deferrals: 0, segments }
+        let gid = consumer.group.gid;
+        Batch { queue, partition, group, gid, first, last, lease, attempt, failures, deferrals: 0, segments }
     }
 }
 

@@ -162,6 +162,15 @@ impl KeyRing {
     /// Decrypts an envelope. Returns `None` if the text is not an envelope, if no configured key can decrypt it, or if
     /// the envelope was changed.
     pub fn decrypt(&self, envelope: &str) -> Option<Vec<u8>> {
+        self.open(envelope).map(|(_, plain)| plain)
+    }
+
+    /// Returns the id of the key that decrypts an envelope.
+    pub fn key_of(&self, envelope: &str) -> Option<&str> {
+        self.open(envelope).map(|(id, _)| id)
+    }
+
+    fn open(&self, envelope: &str) -> Option<(&str, Vec<u8>)> {
         if self.keys.is_empty() {
             return None;
         }
@@ -170,7 +179,7 @@ impl KeyRing {
             let mut buffer = envelope.ciphertext.clone();
             let tag = Tag::from_slice(&envelope.tag);
             let decrypted = key.cipher.decrypt_in_place_detached(nonce(&envelope.iv), b"", &mut buffer, tag);
-            decrypted.ok().map(|()| buffer)
+            decrypted.ok().map(|()| (key.id.as_str(), buffer))
         })
     }
 }

@@ -1,0 +1,42 @@
+//! Decrypts the payloads of a pop, and reports those that it has to deliver encrypted.
+
+use crate::broker::consume::claim::Batch;
+use crate::broker::storage::encryption::Opener;
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::tables::missed_count::{self, Cause};
+use queen_core::names;
+use queen_core::segment::Frame;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+pub struct Payloads {
+    opener: Opener,
+    /// By group: its queue, and the number of payloads without a key.
+    undecrypted: BTreeMap<i64, (String, i64)>,
+}
+
+impl Payloads {
+    pub fn new() -> Self {
+        Self { opener: Opener::new(), undecrypted: BTreeMap::new() }
+    }
+
+    /// See [`Opener::open`].
+    pub fn open<'a>(&mut self, batch: &Batch, frame: &Frame<'a>) -> Result<(Cow<'a, str>, bool)> {
+        let (text, is_encrypted) = self.opener.open(frame.payload, frame.encrypted)?;
+        if is_encrypted {
+            self.undecrypted.entry(batch.gid).or_insert_with(|| (batch.queue.clone(), 0)).1 += 1;
+        }
+        Ok((text, is_encrypted))
+    }
+
+    pub fn finish(self) {
+        for (gid, (queue, messages)) in self.undecrypted {
+            missed_count::add(&Tables::default(), gid, Cause::Undecrypted, messages);
+            pgrx::warning!(
+                "{messages} message(s) of queue \"{}\" are delivered encrypted, because their key is not configured",
+                names::cut(&queue, 64)
+            );
+        }
+    }
+}
