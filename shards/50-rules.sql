@@ -13,7 +13,7 @@ SELECT f.name, r.kind, r.shards, r.detail
   FROM (VALUES
     -- Runs on one shard.
     ('one', 'queen_shards.of_queue({queue})', NULL,
-     'push push_many pop pop_each pop_json configure configure_json drop_queue seek seek_preview pause_group resume_group cancel '
+     'push push_many pop pop_each pop_jobs pop_json configure configure_json drop_queue seek seek_preview pause_group resume_group cancel '
      'schedule unschedule run_schedule job_state run_now job keep_schedule keep_rate has_handler has_work '
      'cancel_timer timer partition_list group_lag rate tail_messages queue_status dlq_purge dlq_note declare_jobs'),
     ('one', 'queen_shards.of_partition({partition_id}::text)', NULL,

@@ -86,6 +86,7 @@ sql_functions! {
     queen_push_batch_json => Writes api::push::push_batch_json;
     queen_flush => Writes api::push::flush;
     queen_pop => Writes api::pop::pop;
+    queen_pop_jobs => Writes api::pop::pop_jobs;
     queen_pop_each => Writes api::pop::pop_each;
     queen_pop_json => Writes api::pop::pop_json;
     queen_pop_matching => Writes api::pop::pop_matching;

@@ -34,7 +34,9 @@ FOR item IN SELECT h.since, 'queen.' || h.heir AS heir, 'queen.' || h.source AS 
     ('0.3.0', 'message_outcomes', 'message_groups'),
     ('0.3.0', 'list_jobs',        'jobs'),
     ('0.3.0', 'count_jobs',       'jobs'),
-    ('0.3.0', 'dlq_classes',      'dlq_depth')) h(since, heir, source)
+    ('0.3.0', 'dlq_classes',      'dlq_depth'),
+    ('0.4.0', 'pop_jobs',         'pop'),
+    ('0.4.0', 'pop_jobs',         'pop_each')) h(since, heir, source)
 LOOP
     DECLARE
         is_new constant boolean := string_to_array(from_release, '.')::int[] < string_to_array(item.since, '.')::int[];

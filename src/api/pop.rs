@@ -6,6 +6,7 @@ use crate::broker::consume::claim::{Batch, ClaimRequest};
 use crate::broker::consume::payloads::Payloads;
 use crate::broker::consume::pop_notices;
 use crate::broker::consume::read::POP_BYTES;
+use crate::broker::queues::declare_jobs;
 use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
@@ -75,7 +76,7 @@ arguments! {
 }
 
 pub fn pop(call: &Call, (target, options, output): (PopTarget<'_>, PopOptions<'_>, RowOptions)) -> Result<Datum> {
-    repeat_pop(call, 1, &target, &options, &output)
+    repeat_pop(call, Pops::plain(1), &target, &options, &output)
 }
 
 pub fn pop_each(
@@ -85,21 +86,65 @@ pub fn pop_each(
     let EachOptions { lease_seconds, subscription_mode, subscription_from } = options;
     let options =
         PopOptions { max_partitions: None, lease_seconds, auto_ack: None, subscription_mode, subscription_from };
-    repeat_pop(call, arguments::at_least_one(target.batch.replace(1), "batch", 1)?, &target, &options, &output)
+    let pops = Pops::plain(arguments::at_least_one(target.batch.replace(1), "batch", 1)?);
+    repeat_pop(call, pops, &target, &options, &output)
 }
 
-/// Pops up to `pops` times, and returns all rows.
+arguments! {
+    pub struct JobsArguments<'a> {
+        queue: &'a str,
+        consumer_group: Option<&'a str>,
+        batch: Option<i32>,
+        lease_seconds: Option<i32>,
+        own_leases: Option<bool>,
+        settings: Option<&'a str>,
+    }
+}
+
+pub fn pop_jobs(call: &Call, args: JobsArguments<'_>) -> Result<Datum> {
+    let JobsArguments { queue, consumer_group, batch, lease_seconds, own_leases, settings: wishes } = args;
+    let (tables, caller) = (Tables::default(), StatementSnapshot::of_caller());
+    names::check_queue(queue)?;
+    let (group, batch) = (arguments::group(consumer_group)?, arguments::at_least_one(batch, "batch", 1)?);
+    let may_share = declare_jobs::before_pop(&tables, settings::tenant()?, queue, group, wishes)?;
+    let (pops, batch) = if may_share && own_leases != Some(true) { (1, batch) } else { (batch, 1) };
+    let target = PopTarget { queue, consumer_group, batch: Some(batch), partition: None };
+    let options = PopOptions {
+        max_partitions: Some(0),
+        lease_seconds,
+        auto_ack: None,
+        subscription_mode: Some("all"),
+        subscription_from: None,
+    };
+    let output = RowOptions { jsonb_payload: Some(false), conflation: None };
+    repeat_pop(call, Pops { count: pops, caller, is_for_jobs: true }, &target, &options, &output)
+}
+
+struct Pops {
+    count: i32,
+    caller: StatementSnapshot,
+    is_for_jobs: bool,
+}
+
+impl Pops {
+    fn plain(count: i32) -> Self {
+        Self { count, caller: StatementSnapshot::of_caller(), is_for_jobs: false }
+    }
+}
+
+/// Pops up to `count` times, and returns all rows.
 fn repeat_pop(
     call: &Call,
-    pops: i32,
+    Pops { count, caller, is_for_jobs }: Pops,
     target: &PopTarget<'_>,
     options: &PopOptions<'_>,
     output: &RowOptions,
 ) -> Result<Datum> {
-    let (tables, caller, mut rows) = (Tables::default(), StatementSnapshot::of_caller(), call.rows());
+    let (tables, mut rows) = (Tables::default(), call.rows());
     let mut bytes = 0;
-    for n in 0..pops {
-        let request = request(target.batch, options, None, caller)?;
+    for n in 0..count {
+        let mut request = request(target.batch, options, None, caller)?;
+        request.is_for_jobs = is_for_jobs;
         let search = pop_queue(&tables, target, options, output.conflation, request, Interface::Sql)?;
         if search.found.is_empty() {
             if n == 0 && target.partition.is_none() {

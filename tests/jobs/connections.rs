@@ -46,13 +46,12 @@ async fn a_failing_pop_pauses_only_its_own_queue() {
     // Counts the pops of the queue `broken`, and fails.
     let replace_pop = "
         CREATE SEQUENCE pops;
-        ALTER FUNCTION queen.pop RENAME TO real_pop;
-        CREATE FUNCTION queen.pop(q text, g text, batch int, max_partitions int, lease_seconds int,
-                                  subscription_mode text, jsonb_payload boolean) RETURNS SETOF queen.message
-            LANGUAGE plpgsql AS $$
+        ALTER FUNCTION queen.pop_jobs RENAME TO real_pop;
+        CREATE FUNCTION queen.pop_jobs(q text, g text, batch int, lease_seconds int, own_leases boolean, settings text)
+            RETURNS SETOF queen.message LANGUAGE plpgsql AS $$
         BEGIN
             IF q = 'broken' THEN RAISE 'pop %', nextval('pops'); END IF;
-            RETURN QUERY SELECT * FROM queen.real_pop(q, g, batch, subscription_mode => 'all');
+            RETURN QUERY SELECT * FROM queen.real_pop(q, g, batch);
         END $$;
         SELECT queen.push('broken', '1')";
     db.session.run(replace_pop).await;

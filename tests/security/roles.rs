@@ -81,6 +81,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("seal_flow", "queen.open_flow('last', '1')", &produce),
         call("flow_state", ID, &vec![PRODUCER, VIEWER, OPERATOR, ADMIN, SIDECAR]),
         call("pop", "'r', 'x'", &consume),
+        call("pop_jobs", "'nowhere'", &consume),
         call("pop_each", "'nowhere'", &consume),
         call("pop_matching", "'nowhere'", &consume),
         ("next", "CALL queen.next('r', 'x', timeout_ms => 0)".to_owned(), consume.clone()),

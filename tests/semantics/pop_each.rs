@@ -57,3 +57,21 @@ fn each_message_has_its_own_lease_although_the_clock_has_not_ticked() {
     clock.advance(std::time::Duration::from_secs(1));
     assert_eq!(cluster.psql(&db, "SELECT count(DISTINCT lease_id) FROM queen.pop_each('q', NULL, 3)"), "3");
 }
+
+#[tokio::test]
+async fn jobs_share_a_lease_only_in_a_queue_that_is_parallel_now() {
+    let db = Db::new().await;
+    let take = async |role: &str, arguments: &str| {
+        db.run("RESET ROLE; SELECT queen.drop_queue('q'), queen.configure('q', '{\"parallel\": \"default\"}')").await;
+        db.run("SELECT queen.push('q', '1', p) FROM unnest('{Default,Default,a,a,b}'::text[]) p").await;
+        db.rows(&format!(
+            "SET ROLE {role}; SELECT count(*), count(DISTINCT lease_id) FROM queen.pop_jobs('q', 'g', 9 {arguments})"
+        ))
+        .await
+    };
+    assert_eq!(take("NONE", "").await, "4|4");
+    assert_eq!(take("NONE", ", settings => '{}'").await, "5|1");
+    assert_eq!(take("NONE", ", settings => '{}', own_leases => true").await, "5|5");
+    assert_eq!(take("NONE", r#", settings => '{"ordered": true}'"#).await, "4|4");
+    assert_eq!(take("queen_consumer", ", settings => '{}'").await, "4|4");
+}

@@ -189,6 +189,7 @@ fn suite(route: Route) -> Vec<Trial> {
             first_time_is_false_for_a_job_that_release_0_1_0_has_done,
         },
         order::{
+            a_failed_job_is_retried_after_its_queue_was_dropped_under_the_worker,
             a_login_with_queen_consumer_only_retries_a_job_before_the_next_one,
             a_worker_keeps_the_order_of_a_queue_that_another_group_reads,
             ordered_workers_keep_the_order_of_ten_partitions_through_failures_and_deferrals,

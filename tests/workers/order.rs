@@ -89,3 +89,21 @@ pub async fn ordered_workers_keep_the_order_of_ten_partitions_through_failures_a
     codes.sort();
     assert_eq!(codes, [["fatal"; 10], ["retries_exhausted"; 10]].concat());
 }
+
+pub async fn a_failed_job_is_retried_after_its_queue_was_dropped_under_the_worker(language: Language) {
+    let scene = Scene::new(language).await;
+    let _worker = scene.ready_worker(json!({})).await;
+    scene.settled().await;
+    let limit = scene.option("maxDeliveries").await;
+    scene.session.run(&format!("SELECT queen.drop_queue('{QUEUE}')")).await;
+    push_slow_failure(&scene, "dropped").await;
+    scene.event("done", "dropped.1").await;
+    scene.settled().await;
+    assert_eq!([scene.option("parallel").await, scene.option("maxDeliveries").await], ["all", &limit]);
+
+    let ordered = r#"{"parallel": "none", "maxDeliveries": 9}"#;
+    scene.session.run(&format!("SELECT queen.drop_queue('{QUEUE}'), queen.configure('{QUEUE}', '{ordered}')")).await;
+    push_slow_failure(&scene, "ordered").await;
+    scene.event("done", "ordered.2").await;
+    assert_eq!(history(&scene, "ordered"), RETRIED_IN_ORDER);
+}

@@ -98,11 +98,11 @@ pub async fn an_idle_worker_does_not_pop_between_its_waits(language: Language) {
                 WHERE datname = current_database() AND query LIKE 'CALL queen.wait_any%' AND wait_event_type IN ('Extension', 'Timeout')";
     scene.session.wait_for(&format!("SELECT count(*) > 0 {waits} AND query_start < now() - interval '1 s'")).await;
     // From here on, a pop would cause a warning.
-    scene.session.run("ALTER FUNCTION queen.pop RENAME TO hidden_pop").await;
+    scene.session.run("ALTER FUNCTION queen.pop_jobs RENAME TO hidden_pop").await;
     let next_wait =
         format!("SELECT count(*) > 0 {waits} AND query_start > '{}'", scene.session.one("SELECT now()").await);
     wait_for("the next wait", async || scene.session.one(&next_wait).await == "t").await;
-    scene.session.run("ALTER FUNCTION queen.hidden_pop RENAME TO pop").await;
+    scene.session.run("ALTER FUNCTION queen.hidden_pop RENAME TO pop_jobs").await;
     scene.run_one("after").await;
     assert_eq!(worker.warnings(), [""; 0]);
 }

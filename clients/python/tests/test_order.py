@@ -9,7 +9,7 @@ from psycopg.types.json import Jsonb
 
 from conftest import URL, running, value, wait_for, wait_until_settled
 from queen_jobs import Deferred, JobError, Retry, Worker, current_job, job
-from queen_jobs.database import TAKE_ONE_BY_ONE, Message
+from queen_jobs.database import TAKE, Message
 from queen_jobs.turns import Turns
 
 CONSUMER_URL = f"{URL} options='-c role=queen_consumer'"
@@ -94,7 +94,7 @@ def test_taking_one_by_one_stops_when_the_places_are_full_or_the_queue_is_empty(
     database.execute("SET track_functions = 'all'")
     with database.transaction():
         arguments = {"queue": queue, "group": "g", "lease": 60, "places": places, "lock_timeout": "0"}
-        rows = database.execute(TAKE_ONE_BY_ONE, arguments)
+        rows = database.execute(TAKE, arguments | {"own_leases": False, "settings": None})
         assert len({Message(*row).lease_id for row in rows}) == taken
         assert value(database, "SELECT sum(calls) FROM pg_stat_xact_user_functions WHERE funcname ~ '^pop'") == 1
 

@@ -19,9 +19,11 @@ const KEEP_SECONDS = 604_800;
 const PASSING_AT_START = ["25006", "40001", "40P01", "55P03", "57014", "57P03"];
 
 export interface Declared {
-  /** False if the login may not declare queues, so that any partition may be ordered. */
+  /** False if the login may not declare queues. */
   isChecked: boolean;
   orderedQueues: ReadonlySet<string>;
+  /** The settings with which a pop sets a dropped queue up again. */
+  wishes: string | null;
 }
 
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
@@ -36,7 +38,7 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
     if (mode === "ordered") orderedQueues.add(queue);
     for (const note of notes) logger.warn(note);
   }
-  return { isChecked: true, orderedQueues };
+  return { isChecked: true, orderedQueues, wishes: JSON.stringify(wishes) };
 }
 
 /** Sets up what a starting worker does, but tries only once, and needs the role `queen_admin`. */
@@ -89,5 +91,5 @@ function unchecked(error: unknown, { queues, ordered, logger }: Settings): Decla
       `(${queues.join(", ")}). They hold only if an administrator has run \`worker.declare\` with the same jobs. ` +
       "If so, nothing is wrong",
   );
-  return { isChecked: false, orderedQueues: new Set(ordered ? queues : []) };
+  return { isChecked: false, orderedQueues: new Set(ordered ? queues : []), wishes: null };
 }

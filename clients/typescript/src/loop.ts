@@ -13,7 +13,7 @@ import { GIVEN_BACK, summary } from "./policy.js";
 import type { Servers } from "./servers.js";
 import type { Settings } from "./settings.js";
 import { Settler } from "./settler.js";
-import { HAS_WORK, messageOf, TAKE, TAKE_ONE_BY_ONE, WAIT } from "./statements.js";
+import { HAS_WORK, messageOf, TAKE, WAIT } from "./statements.js";
 import { Turns } from "./turns.js";
 import { aborted, after, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
@@ -54,11 +54,10 @@ export class Loop {
   /** The queues whose last pop has failed, and when to ask them again. */
   readonly #paused = new Map<string, number>();
   /**
-   * Whether each message gets a lease of its own in all queues. This is needed if a partition may be ordered, where
-   * completing a job also completes the earlier jobs of its lease. It is also needed once a function has completed its
+   * Whether each message gets a lease of its own in all queues. This is needed once a function has completed its
    * job, because the transaction of such a function makes the other messages of its lease wait.
    */
-  #hasOwnLeases: boolean;
+  #hasOwnLeases = false;
   #isWaiting = false;
   #suspect: string | undefined;
 
@@ -78,7 +77,6 @@ export class Loop {
     this.#settler = new Settler(this.leases, settings.group, settings.logger);
     this.#turns = new Turns(settings.queues, settings.rankedQueues, settings.concurrency);
     this.#mismatches = new Mismatches(settling, settings, name);
-    this.#hasOwnLeases = !declared.isChecked;
   }
 
   /** Counts the functions that go on although their job was cancelled. One that exceeds its timeout loses its place. */
@@ -189,8 +187,8 @@ export class Loop {
   /** Starts at most this many jobs of a queue, and returns their number. */
   async #take(queue: string, places: number): Promise<number> {
     const { group, lease, queues, logger } = this.settings;
-    const sql = this.#hasOwnLeases || this.declared.orderedQueues.has(queue) ? TAKE_ONE_BY_ONE : TAKE;
-    const { rows, sentAt } = await this.#taking.fetch(sql, [queue, group, lease, places]).catch((error) => {
+    const values = [queue, group, lease, places, String(this.#hasOwnLeases), this.declared.wishes];
+    const { rows, sentAt } = await this.#taking.fetch(TAKE, values).catch((error) => {
       if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);

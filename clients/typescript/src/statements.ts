@@ -14,11 +14,7 @@ const MESSAGE = `SELECT transaction_id, payload_text, headers,
   concat_ws(' ', message_id, partition_id, lease_id, "offset", failures, deferrals, delivery_attempt,
             (date_part('epoch', created_at) * 1000)::bigint, (SELECT (date_part('epoch', clock_timestamp()) * 1000)::bigint))`;
 
-const POP_ARGUMENTS = "$2, $3, batch => $5, lease_seconds => $4, subscription_mode => 'all', jsonb_payload => false";
-
-export const TAKE = `${MESSAGE} FROM queen.pop(${POP_ARGUMENTS}, max_partitions => 0) WHERE ${LOCK_TIMEOUT}`;
-
-export const TAKE_ONE_BY_ONE = `${MESSAGE} FROM queen.pop_each(${POP_ARGUMENTS}) WHERE ${LOCK_TIMEOUT}`;
+export const TAKE = `${MESSAGE} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHERE ${LOCK_TIMEOUT}`;
 
 export function messageOf(queue: string, row: Row): Message {
   const words = (row[3] as string).split(" ");

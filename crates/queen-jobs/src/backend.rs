@@ -105,9 +105,10 @@ pub(crate) struct Take<'a> {
     pub places: usize,
     pub lease: Duration,
     /// Whether each message gets a lease of its own. Otherwise, a transaction that completes a message makes the other
-    /// messages of its lease wait. In an ordered partition, it even completes the earlier ones, so this must be true
-    /// unless the mode is [`Mode::Parallel`].
+    /// messages of its lease wait. The broker also does so in a queue with ordered partitions.
     pub has_own_leases: bool,
+    /// The [settings](QueueSetup::settings) with which the broker sets a dropped queue up again.
+    pub settings: Option<&'a serde_json::Value>,
 }
 
 /// Messages whose jobs have ended, with the settlement of each.
@@ -239,6 +240,22 @@ pub(crate) struct QueueSetup<'a> {
     pub dead_letter_to: Option<String>,
     /// `None` keeps the present limit.
     pub rate: Option<Rate>,
+}
+
+impl QueueSetup<'_> {
+    /// Returns the argument of `queen.declare_jobs`.
+    pub fn settings(&self) -> serde_json::Value {
+        let positive = |number: u64| number.clamp(1, i32::MAX as u64);
+        let mut settings = serde_json::json!({"attempts": positive(self.attempts.into()), "ordered": self.is_ordered});
+        if let Some(name) = &self.dead_letter_to {
+            settings["deadLetterTo"] = name.as_str().into();
+        }
+        if let Some(time) = self.keep_finished {
+            // For the queue, 0 would mean for ever.
+            settings["setKeepSeconds"] = positive(time.as_secs()).into();
+        }
+        settings
+    }
 }
 
 /// At most so many deliveries in any period. 0 means no limit.

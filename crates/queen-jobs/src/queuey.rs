@@ -198,7 +198,8 @@ impl Consumer {
                 group: GROUP,
                 places: permits.len(),
                 lease: LEASE,
-                has_own_leases: self.mode != Mode::Parallel,
+                has_own_leases: false,
+                settings: None,
             };
             let messages = match self.database.0.take(&request).await {
                 Ok(messages) => messages,

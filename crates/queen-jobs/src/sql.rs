@@ -151,9 +151,9 @@ impl<D: Driver> Backend for D {
         Box::pin(async move {
             let argument = json!({
                 "group": request.group, "queue": request.queue, "places": request.places.min(i32::MAX as usize),
-                "lease": request.lease.as_secs(),
+                "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
             });
-            let rows = self.query(Line::Taking, &take_statement(request), &argument.to_string()).await?;
+            let rows = self.query(Line::Taking, &take_statement(), &argument.to_string()).await?;
             rows.iter().map(|row| read_message(row)).collect()
         })
     }
@@ -213,15 +213,7 @@ impl<D: Driver> Backend for D {
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {
         Box::pin(async move {
-            let positive = |number: u64| number.clamp(1, i32::MAX as u64);
-            let mut settings = json!({"attempts": positive(setup.attempts.into()), "ordered": setup.is_ordered});
-            if let Some(name) = &setup.dead_letter_to {
-                settings["deadLetterTo"] = name.as_str().into();
-            }
-            if let Some(time) = setup.keep_finished {
-                // For the queue, 0 would mean for ever.
-                settings["setKeepSeconds"] = positive(time.as_secs()).into();
-            }
+            let settings = setup.settings();
             let argument = json!({"queue": setup.queue, "group": setup.group, "settings": settings}).to_string();
             let rows = self.query(Line::Settling, DECLARE, &argument).await?;
             let Declared { mode, notes } = serde_json::from_str(&rows.concat()).map_err(broken)?;

@@ -19,7 +19,7 @@
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up.
 -- Result: {"mode", "notes"}. notes are texts for the worker's log. mode is one of:
 --         - parallel: several jobs may share a lease.
---         - ordered: pop each job with a lease of its own, and defer with the status release.
+--         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
 --         - refused: the worker is not ordered, but an administrator has made the queue so. The first note says what to do.
 -- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
 -- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');

@@ -21,13 +21,9 @@ SELECT message_id, partition_id, "offset", transaction_id, lease_id, queue, payl
        deferrals, delivery_attempt, (date_part('epoch', created_at) * 1000)::bigint,
        (date_part('epoch', clock_timestamp()) * 1000)::bigint"""
 
-_POP_ARGUMENTS = """
-%(queue)s, %(group)s, batch => %(places)s, lease_seconds => %(lease)s, subscription_mode => 'all',
-jsonb_payload => false"""
+_POP_ARGUMENTS = "%(queue)s, %(group)s, %(places)s, %(lease)s, %(own_leases)s, %(settings)s"
 
-TAKE = f"{_MESSAGE} FROM queen.pop({_POP_ARGUMENTS}, max_partitions => 0) WHERE {_LOCK_TIMEOUT}"
-
-TAKE_ONE_BY_ONE = f"{_MESSAGE} FROM queen.pop_each({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
+TAKE = f"{_MESSAGE} FROM queen.pop_jobs({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
 
 SETTLE = f"SELECT index FROM queen.ack_batch(%(items)s::json, %(group)s) WHERE NOT success AND {_LOCK_TIMEOUT}"
 

@@ -15,7 +15,7 @@ from typing import Any
 import psycopg
 
 from .context import Context, read_job
-from .database import HAS_WORK, RETRY_PAUSE, TAKE, TAKE_ONE_BY_ONE, WAIT, Message
+from .database import HAS_WORK, RETRY_PAUSE, TAKE, WAIT, Message
 from .keep import Kept
 from .leases import Held, Leases
 from .places import MAX_UNSETTLED as MAX_UNSETTLED
@@ -106,10 +106,10 @@ class Taker:
 
     async def take(self, queue: str, free: int) -> int:
         """Start at most this many jobs of a queue, and return their number."""
-        sql = TAKE_ONE_BY_ONE if self.places.has_own_leases or queue in self.places.ordered else TAKE
         arguments = {"queue": queue, "group": self.worker.group, "lease": self.worker.lease, "places": free}
+        arguments |= {"own_leases": self.places.has_own_leases, "settings": self.worker.queue_settings.get(queue)}
         try:
-            rows = await self.connection.fetch(sql, arguments)
+            rows = await self.connection.fetch(TAKE, arguments)
         except psycopg.Error as error:
             logger.warning("cannot read the queue `%s`: %s", queue, explain(error))
             failed = [queue] if is_lasting(error) or self.connection.is_open else self.worker.queues
@@ -163,7 +163,7 @@ class Loop:
     """Starts the tasks of a worker, and ends them in order when it stops."""
 
     def __init__(
-        self, worker: WorkerSettings, database: str, name: str, *, ordered: Collection[str], has_own_leases: bool
+        self, worker: WorkerSettings, database: str, name: str, *, ordered: Collection[str] = (), has_own_leases: bool = False
     ) -> None:
         self.worker = worker
         self.taking = WorkerConnection(database, worker.lease)

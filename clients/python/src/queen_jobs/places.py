@@ -62,8 +62,7 @@ class Places:
         self.ordered = ordered
         """The queues in which the worker is in ordered mode."""
         self.has_own_leases = has_own_leases
-        """Whether each message gets a lease of its own in all queues. This is needed if a partition may be ordered,
-        where completing a job also completes the earlier jobs of its lease. It is also needed once a function has
+        """Whether each message gets a lease of its own in all queues. This is needed once a function has
         completed its job, because the transaction of such a function makes the other messages of its lease wait."""
 
     def is_ending(self) -> bool:

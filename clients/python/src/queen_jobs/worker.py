@@ -151,6 +151,7 @@ class Worker:
         self.dead_suffix, self.on_dead_letter, self.command_defaults = dead_suffix, on_dead_letter, command_defaults
         self.around, self.convert = around, convert
         self._ordered_queues: set[str] = set()
+        self.queue_settings: dict[str, str] = {}
 
     @property
     def attempts(self) -> int:
@@ -201,8 +202,8 @@ class Worker:
             await asyncio.wait([declared], timeout=2)
             if declared.done():
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
-                has_checked_queues, kept = declared.result()
-                loop = Loop(self, database, name, ordered=ordered, has_own_leases=not has_checked_queues)
+                _, kept = declared.result()
+                loop = Loop(self, database, name, ordered=ordered)
                 if health:
                     health.is_stuck = loop.places.is_stuck
                 await loop.run(stopped, kept)
@@ -235,8 +236,7 @@ class Worker:
                     "without the role queen_admin, the worker cannot set up or check its queues (%s). This login "
                     "sets no rate limits and no options, such as deadlines and the limit of deliveries. They hold "
                     "only if an administrator has declared them, with the command's option --declare or with "
-                    "Worker.declare. If so, nothing is wrong. The worker takes each job with a lease of its own, so "
-                    "ordered partitions keep their order",
+                    "Worker.declare. If so, nothing is wrong. Ordered partitions keep their order",
                     ", ".join(self.queues),
                 )
                 return False
@@ -259,7 +259,7 @@ class Worker:
                 settings = json.dumps(self._settings(queue))
                 arguments = {"queue": queue, "group": self.group, "settings": settings}
                 [(answer,)] = await _set_up(queue, partial(connection.fetch, DECLARE, arguments))
-                result = json.loads(answer)
+                result, self.queue_settings[queue] = json.loads(answer), settings
                 if result["mode"] == "refused":
                     raise ValueError(result["notes"][0])
                 if result["mode"] == "ordered":

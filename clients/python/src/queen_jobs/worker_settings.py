@@ -13,6 +13,8 @@ class WorkerSettings(Protocol):
 
     queues: list[str]
     ranked_queues: list[str]
+    queue_settings: dict[str, str]
+    """What the worker has declared for each queue. With that, a pop sets a dropped one up again."""
     group: str
     concurrency: int
     lease: int

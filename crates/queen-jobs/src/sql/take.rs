@@ -1,6 +1,6 @@
 //! The statement that takes messages, and the form of its rows.
 
-use crate::backend::{Delivered, MessageKey, Take, broken};
+use crate::backend::{Delivered, MessageKey, broken};
 use crate::error::Error;
 use crate::headers::Headers;
 use serde::Deserialize;
@@ -20,13 +20,10 @@ SELECT concat(json_build_object(
            'now_ms', (date_part('epoch', clock_timestamp()) * 1000)::bigint), E'\\n', m.headers, E'\\n', m.payload_text)";
 
 /// Returns the statement that takes messages from any partitions of the queue.
-pub(super) fn take_statement(request: &Take<'_>) -> String {
-    let (function, partitions) =
-        if request.has_own_leases { ("pop_each", "") } else { ("pop", "max_partitions => 0,") };
+pub(super) fn take_statement() -> String {
     format!(
-        "{MESSAGE} FROM queen.{function}($1::json ->> 'queue', $1::json ->> 'group', batch => ($1::json ->> 'places')::int,
-                                  {partitions} lease_seconds => ($1::json ->> 'lease')::int,
-                                  subscription_mode => 'all', jsonb_payload => false) m"
+        "{MESSAGE} FROM queen.pop_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'places')::int,
+                                ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m"
     )
 }
 

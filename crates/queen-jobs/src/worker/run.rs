@@ -194,11 +194,13 @@ impl Run {
         let Worker { group, lease, concurrency, has_own_leases, stops_when_empty, .. } = &shared.worker;
         let mut empty_queues = 0;
         for index in self.turns.begin_round() {
-            let Queue { name, mode } = self.turns.queue(index);
+            let Queue { name, mode, settings } = self.turns.queue(index);
             let (mode, places) = (*mode, concurrency - self.jobs.len());
-            let has_own_leases = mode != Mode::Parallel || has_own_leases.load(Relaxed);
+            let has_own_leases = has_own_leases.load(Relaxed);
             let ends = Instant::now() + *lease;
-            match self.broker.take(&Take { queue: name, group, places, lease: *lease, has_own_leases }).await {
+            let request =
+                Take { queue: name, group, places, lease: *lease, has_own_leases, settings: settings.as_ref() };
+            match self.broker.take(&request).await {
                 Ok(messages) => {
                     empty_queues += usize::from(messages.is_empty());
                     self.turns.record(index, messages.len(), places);

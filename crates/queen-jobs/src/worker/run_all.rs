@@ -88,9 +88,15 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
 
 async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Result<Vec<(Delivered, Mode)>, Error> {
     let mut jobs = Vec::new();
-    for Queue { name, mode } in queues {
-        let has_own_leases = *mode != Mode::Parallel;
-        let request = Take { queue: name, group: &worker.group, places: BATCH, lease: worker.lease, has_own_leases };
+    for Queue { name, mode, .. } in queues {
+        let request = Take {
+            queue: name,
+            group: &worker.group,
+            places: BATCH,
+            lease: worker.lease,
+            has_own_leases: false,
+            settings: None,
+        };
         loop {
             let taken = broker.take(&request).await?;
             if taken.is_empty() {

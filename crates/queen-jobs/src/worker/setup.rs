@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 pub(super) struct Queue {
     pub name: String,
     pub mode: Mode,
+    /// What the worker has declared, if it may.
+    pub settings: Option<serde_json::Value>,
 }
 
 /// Creates the queues of a worker, and sets their options. A worker does this when it starts, but its login may lack the
@@ -45,7 +47,7 @@ pub(super) async fn declare_on(
         let rate = rates.get(&name).copied();
         let setup = QueueSetup { queue: &name, group, attempts, is_ordered, dead_letter_to, keep_finished, rate };
         let mode = broker.declare(&setup).await?;
-        queues.push(Queue { name, mode });
+        queues.push(Queue { settings: Some(setup.settings()), name, mode });
     }
     Ok(queues)
 }
@@ -64,7 +66,10 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
             let names = worker.all_queues();
             warn_of_unchecked_queues(&names);
             let mode = if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked };
-            Ok(Setup { queues: names.into_iter().map(|name| Queue { name, mode }).collect(), is_admin: false })
+            Ok(Setup {
+                queues: names.into_iter().map(|name| Queue { name, mode, settings: None }).collect(),
+                is_admin: false,
+            })
         }
         queues => Ok(Setup { queues: queues?, is_admin: true }),
     }
@@ -73,8 +78,8 @@ pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) ->
 /// Tells the operator that a worker does not know whether these queues are parallel.
 pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
-        "without the role queen_admin, the worker cannot set up or check its queues ({}). It takes each job with a \
-         lease of its own, so ordered partitions keep their order. Deadlines, rate limits and the limit of deliveries \
+        "without the role queen_admin, the worker cannot set up or check its queues ({}). Ordered \
+         partitions keep their order. Deadlines, rate limits and the limit of deliveries \
          apply only if `declare` has set up the queues",
         queues.join(", ")
     );

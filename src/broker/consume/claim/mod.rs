@@ -29,6 +29,8 @@ pub struct ClaimRequest {
     lease_seconds: Option<i32>,
     /// Whether the pop acknowledges the messages at once, without a lease.
     pub auto_ack: bool,
+    /// Whether its messages run side by side, so that it takes only one of an ordered partition.
+    pub is_for_jobs: bool,
     /// How many more messages it may claim in parallel partitions, whatever their limits allow by then.
     pub parallel_room: i64,
     /// The id of the pop's lease, or `None` until the pop has claimed messages.
@@ -42,7 +44,15 @@ impl ClaimRequest {
         let mut budget = Budget::new(batch, max_bytes);
         budget.keys = (batch > 1 && !auto_ack).then(Default::default);
         budget.is_unleased = auto_ack;
-        ClaimRequest { budget, lease_seconds, auto_ack, parallel_room: i64::MAX, lease_id: None, batch }
+        ClaimRequest {
+            budget,
+            lease_seconds,
+            auto_ack,
+            parallel_room: i64::MAX,
+            lease_id: None,
+            is_for_jobs: false,
+            batch,
+        }
     }
 
     /// Returns how many messages the pop may lease within the limit of the partition `pid`, or of the whole group. The
@@ -178,7 +188,12 @@ pub fn claim(consumer: &Consumer<'_>, request: &mut ClaimRequest, found_by: Foun
     match consumer.lock_for_pop(skips) {
         Some(Locked::Ordered(held)) if !caller.sees(held.cursor.origin) => Ok(Claim::nothing(Revisit::Soon)),
         Some(Locked::Parallel(held)) if !caller.sees(held.moved_by) => Ok(Claim::nothing(Revisit::Soon)),
-        Some(Locked::Ordered(mut held)) => ordered::claim(consumer, &mut held.cursor, request, found_by),
+        Some(Locked::Ordered(mut held)) => {
+            let withheld = if request.is_for_jobs { request.budget.withhold_above(1) } else { 0 };
+            let claim = ordered::claim(consumer, &mut held.cursor, request, found_by);
+            request.budget.messages += withheld;
+            claim
+        }
         Some(Locked::Parallel(held)) => parallel::claim(consumer, held, request),
         None => Ok(Claim::nothing(Revisit::Soon)),
     }

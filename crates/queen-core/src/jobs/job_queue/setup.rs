@@ -23,6 +23,11 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Returns whether a worker has set the queue up.
+    pub fn is_by_worker(self) -> bool {
+        self.set_up_as.is_some()
+    }
+
     /// Reads the setup from the stored text of `options`.
     pub fn from_stored(json: &str, options: &QueueOptions) -> Self {
         let stored = serde_json::from_str::<Value>(json).unwrap_or_default();

@@ -1,0 +1,33 @@
+-- Takes jobs for a worker that runs them side by side. The job libraries call it.
+--
+-- Jobs share a lease only if all partitions of the queue are parallel at this moment. Otherwise the call is a queen.pop_each,
+-- so the acknowledgment of one job never completes another. A new group starts with the oldest message.
+--
+-- Arguments:
+--   queue           The same as in queen.pop.
+--   consumer_group  The same as in queen.pop.
+--   batch           Return at most this many messages, from any partitions.
+--   lease_seconds   The same as in queen.pop.
+--   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
+--                   transactions need that.
+--   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
+--                   queen.drop_queue, the call sets it up first.
+-- Result: The messages. The column payload is NULL; payload_text has the payload.
+-- Errors: Those of pop and declare_jobs.
+-- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
+-- Tables: Those of pop and declare_jobs.
+-- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
+CREATE FUNCTION queen.pop_jobs(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    own_leases boolean DEFAULT false,
+    settings text DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_jobs';
+
+REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
