@@ -30,6 +30,7 @@ pub mod partition_list;
 pub mod payloads;
 pub mod planned_repair;
 pub mod pop;
+mod pop_output;
 pub mod push;
 pub mod push_counts;
 pub mod queue;

@@ -39,7 +39,9 @@ pub fn next(call: &Call, args: NextArguments<'_>) -> Result<Datum> {
         end: wait::end_after(args.timeout_ms)?,
         start: pop::start(None, None)?,
     };
-    let render = |batches: &[Batch]| Ok((batches.first().and_then(|first| first.lease), pop::messages_json(batches)?));
+    let render = |batches: &[Batch]| {
+        Ok((batches.first().and_then(|first| first.lease), super::pop_output::messages_json(batches)?))
+    };
     let (delivered, completed) = next.run(render)?;
     let (lease, messages) = delivered.unwrap_or((None, "[]".to_owned()));
     Ok(call.row(&[Value::opt_uuid(lease), Value::Text(&messages), completed.map_or(Value::Null, Value::Int8)]))

@@ -1,29 +1,24 @@
 //! SQL functions that deliver messages to consumers.
 
 use crate::api::arguments;
+use crate::api::pop_output::{put_rows, return_json};
 use crate::broker::consume::choose_partitions::Search;
-use crate::broker::consume::claim::{Batch, ClaimRequest};
-use crate::broker::consume::payloads::Payloads;
+use crate::broker::consume::claim::ClaimRequest;
 use crate::broker::consume::pop_notices;
 use crate::broker::consume::read::POP_BYTES;
 use crate::broker::queues::declare_jobs;
-use crate::broker::storage::segment_cache;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
-use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
-use crate::pg::function_call::{Call, Rows};
+use crate::pg::function_call::Call;
 use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::pg::table::Tables;
-use crate::pg::timestamp::iso;
 use crate::settings;
 use crate::tables::subscription::Start;
 use pgrx::pg_sys::Datum;
+use queen_core::names;
 use queen_core::options::Interface;
-use queen_core::segment::Frame;
-use queen_core::{id, names};
 use std::cell::RefCell;
-use std::fmt::Write;
 
 arguments! {
     pub struct PopTarget<'a> {
@@ -152,7 +147,7 @@ fn repeat_pop(
             }
             break;
         }
-        bytes += put_rows(&mut rows, &search.found, output)?;
+        bytes += put_rows(&mut rows, &search.found, output.jsonb_payload)?;
         if bytes >= POP_BYTES {
             break;
         }
@@ -174,7 +169,7 @@ pub fn pop_matching(
     let tables = Tables::default();
     let search = pop_matching_queues(&tables, &target, &options, output.conflation, None)?;
     let mut rows = call.rows();
-    put_rows(&mut rows, &search.found, &output)?;
+    put_rows(&mut rows, &search.found, output.jsonb_payload)?;
     rows.done()
 }
 
@@ -307,182 +302,4 @@ pub(super) fn start(mode: Option<&str>, from: Option<&str>) -> Result<Start> {
             Err(error(ErrorKind::InvalidArgument, message))
         }
     }
-}
-
-fn each_message(batches: &[Batch], mut visit: impl FnMut(&Batch, i64, i64, &Frame<'_>) -> Result<()>) -> Result<()> {
-    for batch in batches {
-        for segment in &batch.segments {
-            segment_cache::each_frame(batch.partition.pid, segment, batch.first, batch.last, |offset, frame| {
-                visit(batch, offset, segment.created_at, frame)
-            })?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns the size of the payloads.
-fn put_rows(rows: &mut Rows, batches: &[Batch], options: &RowOptions) -> Result<usize> {
-    let mut bytes = 0;
-    let with_jsonb = options.jsonb_payload.unwrap_or(true);
-    let mut payloads = Payloads::new();
-    each_message(batches, |batch, offset, created_at, frame| {
-        let (text, _) = payloads.open(batch, frame)?;
-        bytes += text.len();
-        let mut buffer = [0; 36];
-        rows.put(&[
-            Value::Text(&batch.queue),
-            Value::Text(&batch.partition.name),
-            Value::Uuid(batch.partition.id),
-            Value::Int8(offset),
-            Value::Uuid(frame.id),
-            Value::Text(frame.transaction_id.unwrap_or_else(|| id::write(frame.id, &mut buffer))),
-            if with_jsonb { Value::Jsonb(&text) } else { Value::Null },
-            Value::Text(&text),
-            frame.headers.and_then(|h| std::str::from_utf8(h).ok()).map_or(Value::Null, Value::Jsonb),
-            Value::opt_uuid(frame.trace_id),
-            Value::opt_text(frame.producer),
-            Value::Time(created_at),
-            Value::opt_uuid(batch.lease),
-            Value::Text(&batch.group),
-            Value::Int4(batch.attempt),
-            Value::Int4(if offset == batch.first { batch.failures } else { 0 }),
-            Value::Int4(if offset == batch.first { batch.deferrals } else { 0 }),
-        ]);
-        Ok(())
-    })?;
-    payloads.finish();
-    Ok(bytes)
-}
-
-/// Returns the messages as a JSON array of objects, whose keys are column names of the type `queen.message`.
-pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
-    let mut payloads = Payloads::new();
-    let mut out = String::with_capacity(4096);
-    out.push('[');
-    for batch in batches {
-        let mut start = String::from("{\"partition\":");
-        push_string(&mut start, &batch.partition.name);
-        start.push_str(",\"partition_id\":");
-        push_id(&mut start, Some(batch.partition.id));
-        start.push_str(",\"offset\":");
-        for segment in &batch.segments {
-            let (created_at, attempt) = (iso(segment.created_at), batch.attempt);
-            let end = format!(",\"created_at\":\"{created_at}\",\"delivery_attempt\":{attempt},\"failures\":");
-            segment_cache::each_frame(batch.partition.pid, segment, batch.first, batch.last, |offset, frame| {
-                if out.len() > 1 {
-                    out.push(',');
-                }
-                out.push_str(&start);
-                _ = write!(out, "{offset}");
-                let mut buffer = [0; 36];
-                let id = id::write(frame.id, &mut buffer);
-                out.extend([",\"message_id\":\"", id, "\",\"transaction_id\":"]);
-                match frame.transaction_id {
-                    Some(transaction_id) => push_string(&mut out, transaction_id),
-                    None => out.extend(["\"", id, "\""]),
-                }
-                let (payload, _) = payloads.open(batch, frame)?;
-                let headers = frame.headers.and_then(|h| std::str::from_utf8(h).ok()).unwrap_or("null");
-                out.extend([",\"payload\":", &payload, ",\"headers\":", headers, &end]);
-                if offset == batch.first {
-                    _ = write!(out, "{}}}", batch.failures);
-                } else {
-                    out.push_str("0}");
-                }
-                Ok(())
-            })?;
-        }
-    }
-    out.push(']');
-    payloads.finish();
-    Ok(out)
-}
-
-/// Returns the messages as JSON for the sidecar. The JSON contains shared values, such as the creation time, only once
-/// for messages that were stored together. Copies payloads byte for byte, because parsing JSON would change numbers and
-/// the order of keys.
-fn return_json(call: &Call, search: &Search<'_>) -> Result<Datum> {
-    let batches = &search.found;
-    let mut payloads = Payloads::new();
-    let mut out = String::with_capacity(4096);
-    out.push_str("{\"leaseId\":");
-    push_id(&mut out, batches.first().and_then(|b| b.lease));
-    out.push_str(",\"batches\":[");
-    for (n, batch) in batches.iter().enumerate() {
-        out.push_str(if n > 0 { ",{\"queue\":" } else { "{\"queue\":" });
-        push_string(&mut out, &batch.queue);
-        out.push_str(",\"partition\":");
-        push_string(&mut out, &batch.partition.name);
-        out.push_str(",\"partitionId\":");
-        push_id(&mut out, Some(batch.partition.id));
-        out.push_str(",\"consumerGroup\":");
-        push_string(&mut out, &batch.group);
-        _ = write!(out, ",\"deliveryAttempt\":{},\"segments\":[", batch.attempt);
-        // Messages that were stored together share one JSON object, which contains their creation time.
-        let mut segment = None;
-        each_message(std::slice::from_ref(batch), |_, offset, created_at, frame| {
-            if segment != Some(created_at) {
-                out.push_str(if segment.is_some() { "]},{" } else { "{" });
-                segment = Some(created_at);
-                _ = write!(out, "\"createdAt\":\"{}\",\"offset\":{offset},\"messages\":[", iso(created_at));
-            } else {
-                out.push(',');
-            }
-            out.push_str("{\"id\":");
-            push_id(&mut out, Some(frame.id));
-            if let Some(transaction_id) = frame.transaction_id {
-                out.push_str(",\"transactionId\":");
-                push_string(&mut out, transaction_id);
-            }
-            if frame.trace_id.is_some() {
-                out.push_str(",\"traceId\":");
-                push_id(&mut out, frame.trace_id);
-            }
-            if let Some(producer) = frame.producer {
-                out.push_str(",\"producerSub\":");
-                push_string(&mut out, producer);
-            }
-            if let Some(headers) = frame.headers.and_then(|h| std::str::from_utf8(h).ok()) {
-                out.push_str(",\"headers\":");
-                out.push_str(headers);
-            }
-            let (text, is_encrypted) = payloads.open(batch, frame)?;
-            if is_encrypted {
-                out.push_str(",\"isEncrypted\":true");
-            }
-            out.push_str(",\"data\":");
-            out.push_str(&text);
-            out.push('}');
-            Ok(())
-        })?;
-        out.push_str(if segment.is_some() { "]}]}" } else { "]}" });
-    }
-    out.push(']');
-    if search.conflating.is_none() {
-        out.push_str(",\"subscribed\":false");
-    }
-    if search.conflates() {
-        out.push_str(",\"conflation\":true");
-    }
-    if search.conflict {
-        out.push_str(",\"conflationConflict\":true");
-    }
-    out.push('}');
-    payloads.finish();
-    Ok(call.value(Value::Text(&out)))
-}
-
-fn push_id(out: &mut String, id: Option<u128>) {
-    match id {
-        None => out.push_str("null"),
-        Some(id) => {
-            out.push('"');
-            out.push_str(id::write(id, &mut [0; 36]));
-            out.push('"');
-        }
-    }
-}
-
-fn push_string(out: &mut String, text: &str) {
-    out.push_str(&serde_json::to_string(text).unwrap_or_default());
 }
