@@ -276,11 +276,12 @@ async fn hold_ends_without_the_tables_that_an_older_release_lacks() {
     let cluster = shared_cluster();
     let source = source(cluster).await;
     let added = [
+        "first_poll|missed_count|start_offset",
         "actor_name|cancelled_timer|flow|job_value|outcome|schedule_run|watched_job",
         "compatible_release|first_wait|version_history",
         "count_history|delivery|parallel_cursor|timer",
     ];
-    for (releases, installations) in [(1, "2"), (2, "1"), (3, "1")] {
+    for (releases, installations) in [(1, "2"), (2, "2"), (3, "1"), (4, "1")] {
         let newer = added[..releases].join("|");
         let file = cluster.pg_dump(&source, &[&format!("--exclude-table-data=queen.({newer})")]);
         let copy = cluster.empty_database();

@@ -9,6 +9,7 @@ from comparison import expect
 from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
+from stored_groups import check_starts
 from stored_outcomes import check_outcomes
 from undumped import check_undumped
 
@@ -216,6 +217,8 @@ def steps(db, facts):
 
     for job_check in JOB_CHECKS if "jobs" in facts else []:
         yield job_check.__name__.replace("_", " "), partial(check_jobs, job_check)
+    if "starts" in facts:
+        yield "groups keep their start and their losses", partial(check_starts, db)
     if "outcomes" in facts:
         yield "results stay, and a flow finishes", partial(check_outcomes, db, facts["outcomes"])
     if "undumped" in facts:

@@ -9,6 +9,7 @@ from database import ONCE, OTHER_TENANT, THIRD_TENANT, Database
 from gaps import REASONS, report_gaps
 from psycopg.types.json import Jsonb
 from questions import answer, each_question
+from stored_groups import fill_starts
 from stored_jobs import fill_jobs
 from stored_outcomes import fill_outcomes
 from undumped import fill_undumped, record_undumped
@@ -245,6 +246,9 @@ def fill(options):
             db.rows(f"CREATE ROLE {role}")
     db.rows("GRANT queen_operator TO upg_operator")
     facts = {"leases": [], "plans": {}, "gaps": REASONS}
+    if db.has("pop_jobs"):
+        # First, because it runs housekeeping.
+        fill_starts(db, facts)
     fill_messages(db, facts)
     fill_dead_letters(db, facts)
     fill_newer_features(db, facts)

@@ -1,0 +1,41 @@
+"""Stores where groups start and what they have missed, under a tenant of its own."""
+
+import time
+
+from comparison import expect
+from database import Database
+
+TENANT = "00000000-0000-4000-8000-0000000000f3"
+POLL = "SELECT transaction_id FROM queen.pop_matching('shop', 'paid', consumer_group => 'audit')"
+DELETED = "SELECT deleted_unread FROM queen.consumer_groups WHERE queue = 'brief'"
+
+
+def fill_starts(db, facts):
+    producer = Database(db.dsn)
+    with db.as_tenant(TENANT), producer.as_tenant(TENANT):
+        db.push("late", "Default", "before", 1)
+        with producer.connection.transaction():
+            producer.rows("""SELECT queen.push_batch('[{"queue": "late", "payload": 2, "transactionId": "open"}]')""")
+            db.pop("late", "g", mode="new")
+
+        db.rows(POLL)
+        db.push("shop.paid", "Default", "first", 1)
+
+        db.configure("brief", retentionEnabled=True, retentionSeconds=1)
+        db.pop("brief", "g")
+        db.push("brief", "Default", "lost", 1)
+        time.sleep(1.1)
+        for _ in range(300):
+            db.rows("SELECT queen.maintain()")
+            if db.one(DELETED):
+                break
+            time.sleep(0.1)
+    producer.connection.close()
+    facts["starts"] = True
+
+
+def check_starts(db):
+    with db.as_tenant(TENANT):
+        expect([{"transaction_id": "open"}], db.pop("late", "g", 9, mode="new"))
+        expect("first", db.one(POLL))
+        expect(1, db.one(DELETED))
