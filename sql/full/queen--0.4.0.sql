@@ -615,13 +615,16 @@ COMMENT ON COLUMN queen.frame.is_encrypted IS 'Whether the payload is stored enc
 --     └──< subscription ──< cursor             position and lease of a consumer group in a partition
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
+--                    ├────< start_offset       where it starts in a partition whose times do not tell
 --                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< outcome            how the messages have ended that it has not completed
 --                    ├────< job_value          results and progress
+--                    ├────< missed_count       messages that were deleted unread, or came without their key
 --                    ├────< group_activity     when it was last active, for groupIdleSeconds
 --                    ├────< rate_window        its recent pops, for rateLimit
 --                    └────< ready              delivery hints: partitions where a group may find messages, and when
 --   first_wait                                 since when consumers wait for a group that does not exist yet
+--   first_poll                                 since when a group reads a namespace or a task
 --   dead_letter_record, dlq_tally(_filed)      dead letters and their counts; they refer to no other row
 --   dlq_event                                  audit log of actions on dead letters and consumer groups
 --   replay_plan ──< replay_item                which dead letters are replayed, and the progress
@@ -685,14 +688,36 @@ CREATE TABLE queen.trimmed (
 ) USING heap;
 CREATE INDEX trimmed_pid_upto_idx ON queen.trimmed (pid, upto);
 
+-- The messages up to an offset were stored by this time, although they are dated later, because the clock was set back. A
+-- dump does not contain these rows.
+CREATE TABLE queen.stored_time (
+    pid  bigint NOT NULL,
+    upto bigint NOT NULL,
+    at   timestamptz NOT NULL
+) USING heap;
+CREATE INDEX stored_time_idx ON queen.stored_time (pid, upto);
+ALTER TABLE queen.stored_time SET (vacuum_truncate = off);
+ALTER TABLE queen.stored_time REPLICA IDENTITY FULL;
+
 -- One row for each message whose producer has chosen a transaction id. All other messages have their message id as
 -- transaction id.
 CREATE TABLE queen.transaction_id (
     pid       bigint NOT NULL,
     hash      bigint NOT NULL,             -- xxh3 of the transaction id; readers confirm a match in the segment
-    at_offset bigint NOT NULL
+    at_offset bigint NOT NULL              -- -1 - offset marks a settled message whose unique key was used again
 ) USING heap;
 CREATE INDEX transaction_id_pid_hash_idx ON queen.transaction_id (pid, hash);
+
+-- The writer of a row has dropped a duplicate of this message, which was unique until it starts. Only a statement that sees
+-- that transaction may pop the message. A dump does not contain these rows.
+CREATE TABLE queen.duplicate_commit (
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    is_wanted boolean NOT NULL             -- instead: a pop had to leave the message, which now counts as started
+) USING heap;
+CREATE INDEX duplicate_commit_idx ON queen.duplicate_commit (pid, at_offset, is_wanted);
+ALTER TABLE queen.duplicate_commit SET (vacuum_truncate = off);
+ALTER TABLE queen.duplicate_commit REPLICA IDENTITY FULL;
 
 -- A consumer group of a queue.
 CREATE TABLE queen.subscription (
@@ -736,7 +761,7 @@ ALTER TABLE queen.rate_window SET (vacuum_truncate = off,
 ALTER TABLE queen.rate_window REPLICA IDENTITY FULL;
 
 -- When a consumer first waited for a group that does not exist yet: the oldest row of the group. The newest
--- says when one last did, to the hour.
+-- says when one last did, to the hour. A row at -infinity says that the queue did not exist either.
 CREATE TABLE queen.first_wait (
     tenant         uuid NOT NULL,
     queue          text COLLATE "C" NOT NULL,          -- the queue may not exist yet
@@ -746,6 +771,31 @@ CREATE TABLE queen.first_wait (
 CREATE INDEX first_wait_group_idx ON queen.first_wait (tenant, queue, consumer_group);
 ALTER TABLE queen.first_wait SET (vacuum_truncate = off);
 ALTER TABLE queen.first_wait REPLICA IDENTITY FULL;
+
+-- Where a group with the mode new starts in a partition at the latest, because a message that is dated before start_at has
+-- committed after it. The lowest offset is valid.
+CREATE TABLE queen.start_offset (
+    gid          bigint NOT NULL,
+    pid          bigint NOT NULL,
+    after_offset bigint NOT NULL
+) USING heap;
+CREATE INDEX start_offset_idx ON queen.start_offset (gid, pid, after_offset);
+ALTER TABLE queen.start_offset SET (vacuum_truncate = off);
+ALTER TABLE queen.start_offset REPLICA IDENTITY FULL;
+
+-- When a group first popped by namespace or task. It starts there in the queues that it finds later.
+CREATE TABLE queen.first_poll (
+    tenant         uuid NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    dropped_qid    bigint NOT NULL,        -- if not 0, the row only says that the group was dropped in this queue
+    namespace      text COLLATE "C",
+    task           text COLLATE "C",
+    at             timestamptz NOT NULL,
+    newest_qid     bigint NOT NULL         -- queues with a higher id did not exist yet
+) USING heap;
+CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, dropped_qid);
+ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
+ALTER TABLE queen.first_poll REPLICA IDENTITY FULL;
 
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
@@ -1075,7 +1125,7 @@ CREATE TABLE queen.replay_item (
     at_offset       bigint,
     error           text,
     done_at         timestamptz,
-    failed_again    boolean NOT NULL DEFAULT false,     -- the new message became a dead letter, which has been deleted
+    failed_again    boolean NOT NULL DEFAULT false,     -- the new message was not completed, and the evidence is deleted
     CONSTRAINT replay_item_pkey PRIMARY KEY (plan_id, n)
 ) USING heap WITH (fillfactor = 80);
 CREATE INDEX replay_item_dlq_id_idx ON queen.replay_item (dlq_id);
@@ -1283,7 +1333,9 @@ CREATE TABLE queen.maintenance_progress (
     held_so_far text NOT NULL DEFAULT '[]',-- JSON: what groups keep retention from deleting, in the current round
     held       text NOT NULL DEFAULT '[]', -- and in the last one
     audit_days integer NOT NULL DEFAULT 0, -- the value of queen.audit_log_days that the audit log last recorded
-    audit_seq  bigint NOT NULL DEFAULT 0   -- up to here, the audit log has only entries that stay for ever
+    audit_seq  bigint NOT NULL DEFAULT 0,  -- up to here, the audit log has only entries that stay for ever
+    clock_lead bigint,                     -- microseconds by which the clock was ahead of the monotonic one,
+    server_started_at timestamptz          -- on the server that has started at this time
 ) USING heap WITH (fillfactor = 50);
 INSERT INTO queen.maintenance_progress DEFAULT VALUES;
 
@@ -1293,6 +1345,17 @@ CREATE TABLE queen.dropped_duplicate (
     pushes bigint NOT NULL
 ) USING heap;
 CREATE INDEX dropped_duplicate_qid_idx ON queen.dropped_duplicate (qid);
+
+-- How many messages a group has missed, and why. Writers only insert, and maintain() merges the rows.
+CREATE TABLE queen.missed_count (
+    gid      bigint NOT NULL,
+    cause    text NOT NULL,                -- deleted_unread | undecrypted
+    at       timestamptz NOT NULL,
+    messages bigint NOT NULL
+) USING heap;
+CREATE INDEX missed_count_gid_idx ON queen.missed_count (gid);
+ALTER TABLE queen.missed_count SET (vacuum_truncate = off);
+ALTER TABLE queen.missed_count REPLICA IDENTITY FULL;
 
 -- The message counts of all consumer groups at one time (record_counts).
 CREATE TABLE queen.count_history (
@@ -1435,7 +1498,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
@@ -1707,6 +1770,8 @@ REVOKE ALL ON FUNCTION queen.push(text, jsonb, text, text, uuid, jsonb, interval
 --
 -- Each call locks its partitions in the same global order, so two single calls cannot deadlock. Two transactions with
 -- several calls can.
+--
+-- The transaction's earlier pushes to these partitions are stored first, so the order of the calls is kept.
 --
 -- An item is a duplicate if its partition, or an earlier item of the call, already has the same transaction id.
 --
@@ -2010,13 +2075,14 @@ REVOKE ALL ON FUNCTION queen.unschedule(text, text) FROM PUBLIC;
 --                   __QUEUE_MODE__, the group of consumers that do not name a group.
 --   lease_id        The lease under which the message was delivered. The call is refused if another consumer has
 --                   received the message since. Without it, the call can complete a message, but cannot report a
---                   failure.
+--                   failure. In an ordered partition, it then also completes one that the group has not received, unless
+--                   an earlier message with this transaction id is settled.
 --   error           Text of the error, or JSON with its class and code, for the dead letter. Cut at 4 KiB. See
 --                   docs/reference/options.md#failure-classes.
 --   reason          A short word for the cause of the failure, which the dead letter will contain.
 --   delay           Time until a message that is not settled is delivered again, as in queen.nack.
--- Result: One row. Completing a settled message returns success and noop, unless lease_id names a lease that has ended,
---         perhaps by the first acknowledgment: so repeat one without lease_id. A refusal raises no SQL error, but returns
+-- Result: One row. Completing a settled message returns noop. So if an answer is lost, repeat the call with its lease_id.
+--         success is then false if the lease has ended, because another consumer may have done the work. A refusal raises no SQL error, but returns
 --         success false and one of these in error:
 --         - `invalid or expired lease`: the lease has ended, another consumer has leased the message, or a failure of a
 --           leased message came without the lease id.
@@ -2274,7 +2340,7 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- functions/consume/pop.sql
 
 -- Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
--- A new named group receives only messages stored after its first pop, unless subscription_mode => 'all'.
+-- A new named group receives only messages that commit after its first pop, unless subscription_mode => 'all'.
 -- A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 --
 -- An ordered partition delivers its messages in order, to one consumer of the group at a time. A parallel partition
@@ -2294,8 +2360,9 @@ REVOKE ALL ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int
 -- and call. If one is in the middle of a batch, the batch ends before it.
 --
 -- The first pop subscribes the group, and later ones cannot change where it starts; queen.seek can.
--- - With subscription_mode new, the group starts now, or at its first queen.wait, and a NOTICE says how many messages
---   it skips. It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
+-- - With subscription_mode new, the group starts now, or at its first queen.wait or pop if the queue was missing, and a
+--   NOTICE says how many messages it skips.
+--   It reads later partitions from their start. __QUEUE_MODE__ always starts with the oldest message.
 -- - A pop without partition creates a missing queue, with a NOTICE. A pop with partition creates neither queue nor
 --   partition; if the partition is missing, it subscribes only a group that skips the stored messages.
 -- - Until the subscription commits, the group's other consumers get nothing. So for a first pop in a transaction block
@@ -2359,7 +2426,7 @@ CREATE FUNCTION queen.pop(
 
 COMMENT ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) IS
 'Delivers messages of a queue to a consumer group, under a lease. Acknowledge them with ack, ack_lease or nack.
-A new named group receives only messages stored after its first pop, unless subscription_mode => ''all''.
+A new named group receives only messages that commit after its first pop, unless subscription_mode => ''all''.
 A rollback undoes the pop and does not count as a failure: process messages in a savepoint, and call nack if the work fails.
 Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop(''orders'', ''billing'', subscription_mode => ''all'');';
 REVOKE ALL ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) FROM PUBLIC;
@@ -2407,11 +2474,50 @@ COMMENT ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boole
 Example: SELECT payload, queen.ack_lease(lease_id) FROM queen.pop_each(''emails'', batch => 10);';
 REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) FROM PUBLIC;
 
+-- functions/consume/pop_jobs.sql
+
+-- Takes jobs for a worker that runs them side by side. The job libraries call it.
+--
+-- Jobs share a lease only if all partitions of the queue are parallel at this moment. Otherwise the call is a queen.pop_each,
+-- so the acknowledgment of one job never completes another. A new group starts with the oldest message.
+--
+-- Arguments:
+--   queue           The same as in queen.pop.
+--   consumer_group  The same as in queen.pop.
+--   batch           Return at most this many messages, from any partitions.
+--   lease_seconds   The same as in queen.pop.
+--   own_leases      If true, each job gets a lease of its own in any case. Jobs that are acknowledged in their own
+--                   transactions need that.
+--   settings        The JSON for queen.declare_jobs. If the caller may call that, and the queue is not set up, as after
+--                   queen.drop_queue, the call sets it up first.
+-- Result: The messages. The column payload is NULL; payload_text has the payload.
+-- Errors: Those of pop and declare_jobs.
+-- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs('emails', batch => 10);
+-- Tables: Those of pop and declare_jobs.
+-- Locks: Those of pop, and of declare_jobs if it sets the queue up. The call waits for neither.
+CREATE FUNCTION queen.pop_jobs(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    batch int DEFAULT 1,
+    lease_seconds int DEFAULT NULL,
+    own_leases boolean DEFAULT false,
+    settings text DEFAULT NULL
+)
+    RETURNS SETOF queen.message
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_jobs';
+
+COMMENT ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) IS
+'Takes jobs for a worker that runs them side by side. The job libraries call it.
+Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_jobs(''emails'', batch => 10);';
+REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM PUBLIC;
+
 -- functions/consume/pop_matching.sql
 
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
--- This includes queues that are created later. A queue that a push creates takes both options from its name: shop and
+-- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
+-- Retention waits for the group only from the first pop that finds the queue. A queue that a push creates takes both options from its name: shop and
 -- invoices for shop.invoices.
 --
 -- Arguments:
@@ -3587,6 +3693,10 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 -- - retention_held: a group keeps at least 10,000 messages that are older than completedRetentionSeconds, because it has
 --   not settled them or an earlier one. Also partition and offset of such a message.
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
+-- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
+--   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
+-- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
+-- - undecrypted (critical): within the last day, a group has got messages whose key is not configured.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
 -- - dead_letters: pending and approved dead letters with the same failure; also fingerprint, class, code, job,
 --   perMinute (new ones, over the last ten minutes), owner and runbook. text is the error, with # for numbers that differ.
@@ -3702,6 +3812,10 @@ BEGIN
         SELECT * FROM queen.replay_plan p
          WHERE p.tenant = me AND p.state IN ('planned', 'canary_done') AND p.expires_at > now
          ORDER BY p.planned_at DESC LIMIT 50),
+    missed AS MATERIALIZED (
+        SELECT q.name AS queue, s.name AS consumer_group, m.cause, sum(m.messages) AS messages, min(m.at) AS since
+          FROM queen.missed_count m JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid)
+         WHERE q.tenant = me AND m.at > now - interval '24 hours' GROUP BY 1, 2, 3),
     -- Messages with the number of their deliveries that have ended without an answer.
     unanswered AS MATERIALIZED (
         SELECT g.queue, g.consumer_group, g.rank, nullif(g.options::json ->> 'maxDeliveries', '0') AS most, m.*
@@ -3750,11 +3864,38 @@ BEGIN
            FROM queen.maintenance m, jsonb_to_recordset(m.held_partitions) h(queue text, "group" text, partitions bigint)
           WHERE h.partitions >= 1000 ORDER BY h.partitions DESC LIMIT 10)
          UNION ALL
+        (SELECT info, 0, 10, NULL::timestamptz, json_build_object(
+                    'kind', 'dated_ahead', 'queue', q.name, 'count', count(*), 'endsAt', max(e.last_write_at),
+                    'partition', (array_agg(e.name ORDER BY e.last_write_at DESC))[1],
+                    'text', 'The clock was set back, so these partitions date their messages in the future. Deliveries and '
+                            'retention go on, but a seek or a search by time uses those dates.')
+           FROM (WITH RECURSIVE ahead(pid) AS (
+                     SELECT min(pid) FROM queen.stored_time UNION ALL
+                     SELECT (SELECT min(t.pid) FROM queen.stored_time t WHERE t.pid > a.pid) FROM ahead a WHERE a.pid IS NOT NULL)
+                 TABLE ahead) a
+          CROSS JOIN LATERAL (SELECT * FROM queen.partition_extent w WHERE w.pid = a.pid OFFSET 0) e
+           JOIN queen.queue q ON q.qid = e.qid AND q.tenant = me
+          WHERE e.last_write_at > now GROUP BY q.name ORDER BY count(*) DESC, q.name LIMIT 10)
+         UNION ALL
+        (SELECT warning, m.messages, 2, m.since, json_build_object(
+                    'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
+                    'text', format('Retention has deleted %s message(s) of queue %s before group %s had settled them. Raise '
+                                   'retentionSeconds or maxWaitTimeSeconds, or use completedRetentionSeconds, which waits for the groups.',
+                                   m.messages, m.queue, m.consumer_group))
+           FROM missed m WHERE m.cause = 'deleted_unread' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
+         UNION ALL
+        (SELECT critical, m.messages, 2, m.since, json_build_object(
+                    'kind', m.cause, 'queue', m.queue, 'group', m.consumer_group, 'count', m.messages, 'since', m.since,
+                    'text', format('Group %s has got %s message(s) of queue %s still encrypted, because their key is not configured. '
+                                   'Add the key, and move the group back with queen.seek before retention deletes them.',
+                                   m.consumer_group, m.messages, m.queue))
+           FROM missed m WHERE m.cause = 'undecrypted' ORDER BY m.messages DESC, m.queue, m.consumer_group LIMIT 10)
+         UNION ALL
         (SELECT warning, 0, 10, min(w.at), json_build_object(
                     'kind', 'abandoned_wait', 'queue', w.queue, 'group', w.consumer_group, 'since', min(w.at),
                     'text', format('A consumer has waited for group %s of queue %s, which has never popped. If the name was a '
                                    'mistake, call queen.drop_consumer_group.', w.consumer_group, w.queue))
-           FROM queen.first_wait w WHERE w.tenant = me
+           FROM queen.first_wait w WHERE w.tenant = me AND isfinite(w.at)
           GROUP BY w.queue, w.consumer_group HAVING max(w.at) < now - interval '25 hours' ORDER BY min(w.at) LIMIT 10)
          UNION ALL
         SELECT warning, 0, 10, NULL::timestamptz, json_build_object(
@@ -4023,7 +4164,7 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up.
 -- Result: {"mode", "notes"}. notes are texts for the worker's log. mode is one of:
 --         - parallel: several jobs may share a lease.
---         - ordered: pop each job with a lease of its own, and defer with the status release.
+--         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
 --         - refused: the worker is not ordered, but an administrator has made the queue so. The first note says what to do.
 -- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
 -- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
@@ -4640,7 +4781,7 @@ DECLARE
     max_records constant int := 1000000;
     me          constant uuid := queen.current_tenant();
     open_states constant text[] := CASE WHEN filter IS NULL THEN ARRAY['pending', 'approved'] ELSE ARRAY['pending'] END;
-    audit_note  constant jsonb := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', filter));
+    audit_note  jsonb;
     done bigint;
     guarded text;
 BEGIN
@@ -4694,6 +4835,7 @@ BEGIN
         RAISE EXCEPTION 'a second person must approve discards in queue "%", which has requireDiscardApproval', guarded
               USING ERRCODE = 'QN022', HINT = 'Ask with queen.dlq_request_discard, or with queen dlq discard --request.';
     END IF;
+    audit_note := jsonb_strip_nulls(jsonb_build_object('cause', cause, 'note', note, 'filter', queen.recorded_filter(filter, ids)));
     WITH discarded AS (
         UPDATE queen.dead_letter_record r SET status = 'discarded'
          WHERE r.id = ANY (ids) AND r.tenant = me AND r.status = ANY (open_states)
@@ -5338,6 +5480,7 @@ BEGIN
     ELSIF cardinality(queues) > 1 THEN
         RAISE EXCEPTION 'the dead letters are of % queues; make a request for each', cardinality(queues) USING ERRCODE = '22023';
     END IF;
+    filter := queen.recorded_filter(filter, ids);
     INSERT INTO queen.discard_request
     VALUES (gen_random_uuid(), me, queues[1], cardinality(ids), cause, note, filter, queen.actor(), clock_timestamp(),
             clock_timestamp() + interval '24 hours', ids)
@@ -5716,7 +5859,7 @@ BEGIN
     plan.state := 'planned';
     plan.reason := dlq_plan.reason;
     plan.remediation := dlq_plan.remediation;
-    plan.selection := coalesce(filter, jsonb_build_object('ids', cardinality(ids)));
+    plan.selection := coalesce(queen.recorded_filter(filter, chosen), jsonb_build_object('ids', cardinality(ids)));
     plan.queue := CASE jsonb_array_length(queues) WHEN 0 THEN filter ->> 'queue' WHEN 1 THEN queues -> 0 ->> 'queue' END;
     plan.to_queue := queen.replay_destination(dlq_plan.to_queue);
     -- Drop the outer spaces, unless a partition has them.
@@ -5827,6 +5970,8 @@ BEGIN
            i.state, i.n < canary, i.done_at, i.error, q.name::text, t.name::text, i.to_partition_id, i.at_offset,
            CASE WHEN NOT i.is_there THEN NULL
                 WHEN i.failed_again OR a.id IS NOT NULL THEN 'failed_again'
+                WHEN (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
+                       WHERE o.gid = g.gid AND o.pid = t.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) THEN 'failed_again'
                 WHEN g.gid IS NULL THEN 'unknown'
                 WHEN d.is_leased IS NOT NULL THEN CASE WHEN d.is_leased THEN 'in_progress' ELSE 'waiting' END
                 WHEN c.unconfirmed @> i.at_offset THEN 'waiting'
@@ -5910,7 +6055,8 @@ REVOKE ALL ON FUNCTION queen.dlq_plan_repair(uuid, boolean) FROM PUBLIC;
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
 --           replay.
 --         - canary: {"size", "replayed", "duplicate", "failed", "gone", "refused", "remaining", "failedAgain",
---           "settled", "stillPending"}, for the messages of the canary.
+--           "settled", "stillPending"}, for the messages of the canary. failedAgain has all that have ended without a
+--           completion, also by a seek, a cancel or retention.
 --         - errors: up to 5 dead letters that failed or were refused, as {"dlqId", "state", "error"}.
 --         - pausedGroups: the groups that should process the canary but are paused, as {"queue", "consumerGroup"}.
 --         - otherGroups: as in queen.dlq_plan, with today's groups. null if the plan has ended, or was made by 0.1.0.
@@ -6385,7 +6531,7 @@ BEGIN
     WITH task(n, title, names) AS (VALUES
         (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases has_handler has_work pop_each process_once report_worker'),
+        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases has_handler has_work pop_each pop_jobs process_once report_worker'),
         (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows'),
         (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at count_jobs list_jobs rate'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs declare_jobs drop_consumer_group drop_queue keep_rate run_jobs_now run_now'),
@@ -6477,6 +6623,42 @@ COMMENT ON FUNCTION queen.maintain() IS
 'Applies retention and removes unused rows. Returns the numbers of deleted messages and rows.
 Example: SELECT queen.maintain();';
 REVOKE ALL ON FUNCTION queen.maintain() FROM PUBLIC;
+
+-- functions/maintain/needed_keys.sql
+
+-- Lists which encryption keys this database still needs, and for what, over all tenants.
+--
+-- It decrypts everything that is stored, as of one instant, while pushes, pops and acks continue. It shows the queues of all
+-- tenants, so only a superuser may call it, and those to whom one grants that. See docs/guides/operate.md#rotate-a-key.
+--
+-- Result: One row for each key, queue and place. key_id is NULL for values that no configured key decrypts. place is
+--         messages, scheduled messages, schedules, dead letters, closed dead letters (replayed or discarded), planned
+--         repairs, last jobs of flows, results or progress reports. A WARNING says if a prepared transaction may hold more.
+-- Errors: QN010 (the keys are invalid); QN011, QN012 (a segment is damaged, or has an unknown format; see queen.verify).
+-- Example: SELECT key_id, queue, place, count FROM queen.needed_keys();
+-- Tables: queen.segment, queen.timer, queen.dead_letter_record, queen.replay_plan, queen.flow, queen.job_value (read).
+-- Locks: None.
+CREATE FUNCTION queen.needed_keys()
+    RETURNS TABLE (key_id text, tenant uuid, queue text, place text, count bigint)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER PARALLEL UNSAFE COST 100000 ROWS 10
+    SET search_path = pg_catalog, pg_temp
+    SET jit = off
+    AS $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_prepared_xacts x WHERE x.database = current_database()) THEN
+        RAISE WARNING 'the list lacks what prepared transactions have stored' USING HINT = 'Call it again when they have ended.';
+    END IF;
+    RETURN QUERY
+    SELECT k.key_id, v.tenant, v.queue COLLATE "default", v.place, sum(k.payloads)::bigint
+      FROM queen.encryptable_value v CROSS JOIN LATERAL queen.keys_of(v.value, v.is_encrypted) k
+     GROUP BY 1, 2, 3, 4 ORDER BY 1 NULLS FIRST, 2, 3, 4;
+END
+$$;
+
+COMMENT ON FUNCTION queen.needed_keys() IS
+'Lists which encryption keys this database still needs, and for what, over all tenants.
+Example: SELECT key_id, queue, place, count FROM queen.needed_keys();';
+REVOKE ALL ON FUNCTION queen.needed_keys() FROM PUBLIC;
 
 -- functions/maintain/oldest_transaction.sql
 
@@ -6577,7 +6759,7 @@ REVOKE ALL ON FUNCTION queen.set_compatibility(text) FROM PUBLIC;
 --
 -- It decodes every segment and checks its checksum. It reports gaps and overlaps of offsets, cursors outside of their
 -- partition, indexes with missing entries, messages that pops would not find, columns that were added to queen's
--- tables, and a restore that is not complete. It changes nothing, and pushes, pops and acks can continue. See
+-- tables, values whose key is missing, and a restore that is not complete. It changes nothing, and pushes, pops and acks can continue. See
 -- docs/guides/operate.md#damaged-data.
 --
 -- Arguments:
@@ -8392,7 +8574,8 @@ BEGIN
                                             transaction_id, trimmed}'::text[]),
                        ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
                        ('{0,2,0}', '{compatible_release, first_wait, version_history}'),
-                       ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}')) r(release, names)
+                       ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'),
+                       ('{0,4,0}', '{missed_count, first_poll, start_offset}')) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -8468,6 +8651,29 @@ COMMENT ON FUNCTION queen.job_type_of(jsonb) IS
 'Part of the lists of jobs: returns the job_type of a payload, unless it is redacted or no text.
 Example: SELECT queen.job_type_of(''{"job_type": "send_email"}'');';
 REVOKE ALL ON FUNCTION queen.job_type_of(jsonb) FROM PUBLIC;
+
+-- functions/internal/keys_of.sql
+
+-- Part of needed_keys and verify: returns the key of each encrypted payload in a stored value.
+--
+-- Arguments:
+--   value         A payload, or a segment.
+--   is_encrypted  Whether queen has encrypted the payload. NULL for a segment.
+-- Result: The id of the key, or NULL if it is not configured. An envelope that a producer has pushed has a row only if a
+--         configured key decrypts it.
+-- Errors: QN010 (the keys are invalid); QN011, QN012 (the segment is damaged, or has an unknown format).
+-- Example: SELECT * FROM queen.keys_of('1', false);
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.keys_of(value bytea, is_encrypted boolean)
+    RETURNS TABLE (key_id text, payloads bigint)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 100 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_keys_of';
+
+COMMENT ON FUNCTION queen.keys_of(bytea, boolean) IS
+'Part of needed_keys and verify: returns the key of each encrypted payload in a stored value.
+Example: SELECT * FROM queen.keys_of(''1'', false);';
+REVOKE ALL ON FUNCTION queen.keys_of(bytea, boolean) FROM PUBLIC;
 
 -- functions/internal/locate_message.sql
 
@@ -8604,6 +8810,12 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally FOR EACH STATEMENT
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.dlq_tally_filed FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.dropped_duplicate FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.start_offset FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_poll FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.missed_count FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -8903,6 +9115,44 @@ COMMENT ON FUNCTION queen.received_ranges(text, text, uuid, text, bigint, bigint
 Example: SELECT * FROM queen.received_ranges(''orders'', NULL, NULL);';
 REVOKE ALL ON FUNCTION queen.received_ranges(text, text, uuid, text, bigint, bigint, int) FROM PUBLIC;
 
+-- functions/internal/recorded_filter.sql
+
+-- Part of other functions: returns a filter for dead letters as plans, requests and the audit log keep it.
+--
+-- Viewers read those records. So if payloads are redacted or encrypted, a ? replaces each text and number of the key payload.
+--
+-- Arguments:
+--   filter  A valid filter.
+--   ids     The dead letters that it has selected.
+-- Example: SELECT queen.recorded_filter('{"queue": "orders", "payload": "$.order == 1040"}', '{}');
+-- Tables: queen.queue, queen.dead_letter_record (read).
+-- Locks: None.
+CREATE FUNCTION queen.recorded_filter(filter jsonb, ids uuid[])
+    RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    AS $$
+BEGIN
+    IF filter ->> 'payload' IS NULL
+       OR NOT EXISTS (SELECT FROM queen.queue q
+                       WHERE q.tenant = queen.current_tenant() AND q.name = coalesce(filter ->> 'queue', q.name)
+                         AND (q.options::json ->> 'deadLetterPayload' IN ('redact', 'encrypt') OR q.options::json ->> 'encryptionEnabled' = 'true'))
+      AND NOT EXISTS (SELECT FROM queen.dead_letter_record r WHERE r.id = ANY (ids) AND (r.redaction <> 'none' OR r.is_encrypted)) THEN
+        RETURN filter;
+    END IF;
+    -- PostgreSQL prints each key as a dot and a quoted text.
+    RETURN filter || jsonb_build_object('payload', (
+        SELECT string_agg(CASE WHEN t.token[1] ~ '^["0-9]' THEN '?' ELSE t.token[1] END, '' ORDER BY t.n)
+          FROM regexp_matches((filter ->> 'payload')::jsonpath::text, E'[.]?"(?:[^"\\\\]|\\\\.)*"|[0-9]+(?:[.][0-9]+)?|.', 'g')
+               WITH ORDINALITY t(token, n)));
+END
+$$;
+
+COMMENT ON FUNCTION queen.recorded_filter(jsonb, uuid[]) IS
+'Part of other functions: returns a filter for dead letters as plans, requests and the audit log keep it.
+Example: SELECT queen.recorded_filter(''{"queue": "orders", "payload": "$.order == 1040"}'', ''{}'');';
+REVOKE ALL ON FUNCTION queen.recorded_filter(jsonb, uuid[]) FROM PUBLIC;
+
 -- functions/internal/refuse_truncate.sql
 
 -- Part of the extension's tables: refuses TRUNCATE, because consumer groups would skip new messages afterwards.
@@ -8950,7 +9200,8 @@ END $$;
 -- Part of other functions: returns the outcomes of the first messages of a replay plan.
 --
 -- The function reports what the consumer group of each dead letter has done with the replayed message. A message that
--- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed.
+-- has failed again counts as failedAgain even if its new dead letter was deleted, moved, discarded or replayed. So does
+-- one that has ended in another way than by a completion: dropped, expired, cancelled, skipped or deleted unread.
 --
 -- Arguments:
 --   id    Id of the replay plan.
@@ -8979,6 +9230,8 @@ CREATE FUNCTION queen.replay_canary(id uuid, size int)
         SELECT i.state,
                i.state IN ('moved', 'duplicate') AS there,
                i.failed_again OR
+               (SELECT o.first_offset <= i.at_offset FROM queen.outcome o
+                 WHERE o.gid = p.gid AND o.pid = p.pid AND o.at_offset >= i.at_offset ORDER BY o.at_offset LIMIT 1) IS TRUE OR
                EXISTS (SELECT FROM queen.dead_letter_record r
                         WHERE r.partition_id = i.to_partition_id AND r.consumer_group = i.consumer_group
                           AND r.at_offset = i.at_offset) AS again,
@@ -9380,6 +9633,28 @@ REVOKE ALL ON FUNCTION queen.verify_tables(uuid, text) FROM PUBLIC;
 -- entry of an index, and not all segments. More expensive columns are separate subqueries, so the planner skips them if
 -- the column is not selected.
 
+-- Internal: every stored value that can be encrypted. A test compares this list with the catalog. No role may select from
+-- this view. is_encrypted is NULL for a segment, whose messages say so themselves.
+CREATE VIEW queen.encryptable_value (place, tenant, queue, value, is_encrypted) AS
+SELECT 'messages', q.tenant, q.name, s.data, NULL::boolean
+  FROM queen.segment s JOIN queen.partition p USING (pid) JOIN queen.queue q USING (qid)
+ UNION ALL
+SELECT CASE WHEN t.cron IS NULL THEN 'scheduled messages' ELSE 'schedules' END, t.tenant, t.queue, convert_to(t.payload, 'UTF8'), t.is_encrypted
+  FROM queen.timer t WHERE t.runs_left IS DISTINCT FROM 0
+ UNION ALL
+SELECT CASE WHEN r.status IN ('pending', 'approved') THEN 'dead letters' ELSE 'closed dead letters' END, r.tenant, r.queue, r.payload, r.is_encrypted
+  FROM queen.dead_letter_record r
+ UNION ALL
+SELECT 'planned repairs', p.tenant, p.queue, p.repair_payload, coalesce(p.repair_is_encrypted, false)
+  FROM queen.replay_plan p WHERE p.repair_payload IS NOT NULL
+ UNION ALL
+SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f.is_encrypted
+  FROM queen.flow f WHERE f.payload IS NOT NULL
+ UNION ALL
+SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
+  FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
+COMMENT ON VIEW queen.encryptable_value IS 'Part of needed_keys and verify: every stored value that can be encrypted.';
+
 -- Internal: the first and the last offset of each partition. No role may select from this view.
 CREATE VIEW queen.partition_extent AS
 SELECT p.qid,
@@ -9470,8 +9745,11 @@ SELECT g.qid,
                    WHEN g.passed IS NOT NULL THEN g.passed
                    -- The group has no cursor yet, so it starts where its subscription says.
                    WHEN g.created_at > g.start_at THEN -1
-                   WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
-                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at)
+                   ELSE least(CASE WHEN coalesce(g.last_write_at < g.start_at, true) THEN g.last_offset
+                                   ELSE queen.offset_before(g.pid, g.log_start - 1, g.last_offset, g.start_at) END,
+                              (SELECT min(o.after_offset) FROM queen.start_offset o
+                                WHERE o.gid = g.gid AND o.pid = g.pid
+                                  AND (SELECT s.mode FROM queen.subscription s WHERE s.gid = o.gid) = 'new'))
               END) AS settled
        OFFSET 0) x   -- OFFSET 0 keeps the planner from inlining the subquery, so it is computed only once for each row.
   -- Received messages of a parallel partition that are not settled.
@@ -9602,7 +9880,9 @@ SELECT g.name AS consumer_group,
        g.conflation,
        g.paused_at,
        g.pause_reason,
-       d.leased_partitions
+       d.leased_partitions,
+       (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
+         WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread
   FROM queen.queue q
   JOIN queen.subscription g ON g.qid = q.qid
   LEFT JOIN LATERAL (
@@ -9630,6 +9910,7 @@ COMMENT ON COLUMN queen.consumer_groups.partitions_with_lag IS 'Partitions with 
 COMMENT ON COLUMN queen.consumer_groups.total_lag IS 'Messages that the group has not settled: pending plus processing.';
 COMMENT ON COLUMN queen.consumer_groups.max_time_lag_seconds IS 'Age in seconds of the oldest message that the group has not settled. 0 if there is none.';
 COMMENT ON COLUMN queen.consumer_groups.active_leases IS 'Number of active leases of the group. One lease can cover several partitions.';
+COMMENT ON COLUMN queen.consumer_groups.deleted_unread IS 'Number of messages that retention has deleted before the group had settled them. settled includes them.';
 COMMENT ON COLUMN queen.consumer_groups.leased_partitions IS 'Number of partitions with messages under an active lease of the group.';
 COMMENT ON COLUMN queen.consumer_groups.settled IS 'Messages that the group has settled, that it skipped when it started, or that retention has removed.';
 COMMENT ON COLUMN queen.consumer_groups.conflation IS 'Whether the group receives only the newest message of each partition. The messages before it count as pending until the newest is settled.';
@@ -10094,6 +10375,7 @@ GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, tex
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, boolean, boolean) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;

@@ -204,3 +204,21 @@ async fn effect_of_a_call_survives_a_crash_right_after_its_result() {
     let session = Session::open(&cluster, &db).await;
     assert_eq!(session.rows("SELECT * FROM queen.verify()").await.len(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_synchronous_commit_a_crash_takes_a_message_and_its_row_together() {
+    let cluster = Cluster::durable_with(&[NO_BACKGROUND_WORKER]);
+    let db = cluster.fresh_database().await;
+    let session = Session::open(&cluster, &db).await;
+    let order = |n: i32| format!("INSERT INTO orders VALUES ({n}); SELECT queen.push('q', '{n}')");
+    session.run(&format!("CREATE TABLE orders (n int); {}", order(0))).await;
+    session.run("SET synchronous_commit = off").await;
+    for n in 1..100 {
+        session.run(&order(n)).await;
+    }
+    cluster.stop_immediate();
+    cluster.restart();
+    let messages = cluster.psql(&db, "SELECT payload FROM queen.pop('q', batch => 100)");
+    assert_eq!(messages, cluster.psql(&db, "SELECT n FROM orders ORDER BY n"));
+    assert!(messages.starts_with('0'));
+}

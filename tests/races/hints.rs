@@ -121,6 +121,8 @@ async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
         .await;
     observer.append("q", "moved", &["one", "two", "three"]).await;
 
+    // With a snapshot of its own, the pop would leave the partition, because it does not see the other one's ack.
+    slow.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
     // The first pop has read both hints, and waits while it files the late message as a dead letter.
     holder.run("BEGIN; LOCK TABLE queen.dead_letter_record IN ACCESS EXCLUSIVE MODE").await;
     let (pop, waits) = slow.start_and_watch(observer, "SELECT transaction_id FROM queen.pop('q', 'g')").await;
@@ -132,5 +134,6 @@ async fn lease_has_a_hint_if_the_followed_hint_was_moved_meanwhile() {
     holder.run("COMMIT").await;
 
     assert_eq!(pop.result().await, [[Some("two".to_owned())]]);
+    slow.run("COMMIT").await;
     assert_eq!(observer.rows("SELECT problem FROM queen.verify()").await, Vec::<Vec<_>>::new());
 }

@@ -260,7 +260,8 @@ async fn duplicates_until_started_commit_together_and_hold_pops_back() {
     let (pop, waits) = scene.successor.start_and_watch(&scene.observer, "SELECT * FROM queen.pop('q', 'g', 10)").await;
     assert!(waits);
     first.succeed().await;
-    assert_eq!(pop.result().await.len(), 1);
+    assert_eq!(pop.result().await.len(), 0, "its snapshot lacks the commit of the duplicate");
+    assert_eq!(scene.successor.pop("'q', 'g', 10").await.len(), 1);
 }
 
 #[queen_tests::on_parallel_engine]

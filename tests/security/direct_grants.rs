@@ -9,11 +9,15 @@ async fn the_documented_grants_open_each_view_for_the_own_tenant() {
     let other_tenant = "SET queen.tenant = '00000000-0000-0000-0000-000000000002'";
     rows(&admin, &format!("{other_tenant}; SELECT queen.push('foreign', '1')")).await;
     rows(&admin, "RESET queen.tenant").await;
+    rows(&admin, "SELECT queen.schedule('q', 's', '0 0 29 2 *', '1')").await;
+    rows(&admin, "SELECT queen.run_schedule('q', 's')").await;
     for (view, functions) in [
         ("queues", ", queen.depth"),
         ("consumer_groups", ", queen.depth"),
         ("partitions", ", queen.offset_before"),
         ("group_partitions", ", queen.offset_before"),
+        ("schedules", ", queen.run_state"),
+        ("schedule_runs", ", queen.run_state"),
         ("dlq_depth", ""),
         ("dlq_partitions", ""),
     ] {

@@ -51,7 +51,6 @@ const CALLS: &[&str] = &[
     "SELECT queen.keep_rate('a', true, 'kept', 1, 1), queen.has_work('kept'), queen.has_handler('kept', NULL, 'j', 'a')",
     "SELECT queen.pop('q', 'h', batch => 9, subscription_mode => 'all')",
     "SELECT queen.pop('q', 'i', partition => 'Default')",
-    "SELECT queen.needed_keys()",
     "SELECT queen.pop_jobs('undeclared', settings => '{}')",
     "SELECT queen.pop_each('nowhere', batch => 2)",
     "SELECT queen.pop_matching('new', consumer_group => 'h', subscription_mode => 'all')",
@@ -171,6 +170,7 @@ async fn temporary_tables_do_not_hide_the_brokers_tables() {
         let response = try_rows(&admin, sql).await;
         assert!(response.is_ok(), "{sql}: {response:?}");
     }
+    rows(&admin, "SELECT queen.needed_keys()").await;
     assert_eq!(rows(&admin, "SELECT count(*) FROM queen.verify()").await, "0");
 }
 

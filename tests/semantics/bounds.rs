@@ -108,6 +108,20 @@ async fn the_audit_log_loses_only_old_routine_entries_and_records_the_setting() 
 }
 
 #[tokio::test]
+async fn a_message_stays_cancelled_without_its_entry_in_the_audit_log() {
+    let db = Db::new().await;
+    let id = db.rows("SELECT message_id FROM queen.push('q', '1')").await;
+    db.run(&format!("SELECT queen.cancel('q', '{id}'); SET queen.audit_log_days = 1")).await;
+    let state =
+        format!("SELECT s.state, r.outcome FROM queen.job_state('q', '{id}') s, queen.job_result('q', '{id}') r");
+    assert_eq!(db.rows(&state).await, "unknown|cancelled");
+    db.run("SET statement_timeout = 0; SELECT pg_sleep(200000)").await;
+    run_round(&db).await;
+    assert_eq!(db.rows("SELECT count(*) FROM queen.dlq_events(action => 'message_cancelled')").await, "0");
+    assert_eq!(db.rows(&state).await, "unknown|cancelled");
+}
+
+#[tokio::test]
 async fn a_wait_with_a_misspelt_group_is_reported_and_ends_its_effect() {
     let db = Db::new().await;
     let attention = "SELECT a ->> 'kind', a ->> 'group' FROM json_array_elements(queen.status() -> 'attention') a";

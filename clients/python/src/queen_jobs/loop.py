@@ -163,7 +163,13 @@ class Loop:
     """Starts the tasks of a worker, and ends them in order when it stops."""
 
     def __init__(
-        self, worker: WorkerSettings, database: str, name: str, *, ordered: Collection[str] = (), has_own_leases: bool = False
+        self,
+        worker: WorkerSettings,
+        database: str,
+        name: str,
+        *,
+        ordered: Collection[str] = (),
+        has_own_leases: bool = False,
     ) -> None:
         self.worker = worker
         self.taking = WorkerConnection(database, worker.lease)
