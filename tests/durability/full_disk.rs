@@ -115,7 +115,7 @@ async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
     session.run("SET statement_timeout = '10 min'").await;
     let push = |round: i32| {
         format!(
-            "SELECT count(queen.push('q', (SELECT to_jsonb(string_agg(md5(random()::text || n), '')) FROM generate_series(1, 16)), n::text))
+            "SELECT count(queen.push('q', (SELECT to_jsonb(string_agg(md5(random()::text || n + i), '')) FROM generate_series(1, 16) i), n::text))
                FROM generate_series({0}, {0} + 999) n",
             round % 50 * 1000
         )

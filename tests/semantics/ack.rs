@@ -291,7 +291,10 @@ async fn an_ack_without_a_group_applies_to_the_group_that_holds_the_lease() {
     assert_eq!(db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await, "ok");
     assert_eq!(db.rows(&ack("c")).await, "ok released");
     assert_eq!(db.rows(&ack("c")).await, format!("{INVALID_LEASE} noop"));
-    assert_eq!(db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await, INVALID_LEASE);
+    assert_eq!(
+        db.rows(&format!("SELECT {verdict} FROM queen.ack_batch('{items}') a")).await,
+        format!("{INVALID_LEASE} noop")
+    );
     // Without a lease id, it applies to queue mode.
     let unleased = format!("SELECT {verdict} FROM queen.ack('{}', 'c') a", batch.partition_id);
     assert_eq!(db.rows(&unleased).await, "no: consumer not found");

@@ -24,7 +24,8 @@ async fn fill_each_place(db: &Db) {
         "SELECT queen.nack(lease_id, 'discarded', 'no', 'dlq') FROM queen.pop('q')",
         "SELECT queen.dlq_discard(ARRAY[id], 'test', 'n') FROM queen.dlq('q') WHERE transaction_id = 'discarded'",
         "SELECT queen.dlq_plan('r', 'c', ARRAY[id], repair => '3') FROM queen.dlq('q') WHERE transaction_id = 'dead'",
-        "SELECT queen.push('q', '4', delay => '1 h'), queen.schedule('q', 's', '0 * * * *', '5'), queen.open_flow('q', '6')",
+        "SELECT queen.push('q', '4', delay => '1 h'), queen.open_flow('q', '6')",
+        "SELECT queen.schedule('q', 's', '0 * * * *', '5')",
     ] {
         db.run(sql).await;
     }
