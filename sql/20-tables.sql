@@ -123,6 +123,7 @@ CREATE TABLE queen.subscription (
     paused_at    timestamptz,              -- NULL if it is not paused
     pause_reason text,
     resumed_at   timestamptz,              -- end of the last pause; earlier failures do not count towards the next one
+    options      text,                     -- JSON: where it differs from its queue (queen-core: GroupOptions)
     CONSTRAINT subscription_qid_name_key UNIQUE (qid, name)
 ) USING heap;
 

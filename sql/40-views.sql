@@ -235,6 +235,13 @@ COMMENT ON COLUMN queen.partitions.dead_letters IS 'Pending and approved dead le
 COMMENT ON COLUMN queen.partitions.oldest_message_at IS 'When the oldest message that is still stored was stored. NULL if there is none.';
 GRANT SELECT ON queen.partitions TO queen_viewer, queen_sidecar;
 
+-- The options that apply to each group, and those among them that are its own.
+CREATE VIEW queen.group_option AS
+SELECT g.gid, q.options::jsonb - 'jobSetup' || o.own AS options, o.own
+  FROM queen.subscription g
+  JOIN queen.queue q ON q.qid = g.qid
+ CROSS JOIN LATERAL (SELECT coalesce((g.options::jsonb -> 'declared') || (g.options::jsonb -> 'chosen'), '{}')) o (own);
+
 CREATE VIEW queen.consumer_groups WITH (security_barrier) AS
 SELECT g.name AS consumer_group,
        q.name AS queue,
@@ -257,7 +264,8 @@ SELECT g.name AS consumer_group,
        g.pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
-         WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread
+         WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread,
+       (SELECT o.options FROM queen.group_option o WHERE o.gid = g.gid) AS options
   FROM queen.queue q
   JOIN queen.subscription g ON g.qid = q.qid
   LEFT JOIN LATERAL (
@@ -285,6 +293,7 @@ COMMENT ON COLUMN queen.consumer_groups.partitions_with_lag IS 'Partitions with 
 COMMENT ON COLUMN queen.consumer_groups.total_lag IS 'Messages that the group has not settled: pending plus processing.';
 COMMENT ON COLUMN queen.consumer_groups.max_time_lag_seconds IS 'Age in seconds of the oldest message that the group has not settled. 0 if there is none.';
 COMMENT ON COLUMN queen.consumer_groups.active_leases IS 'Number of active leases of the group. One lease can cover several partitions.';
+COMMENT ON COLUMN queen.consumer_groups.options IS 'The options of the queue as they apply to this group, with its own order and limits.';
 COMMENT ON COLUMN queen.consumer_groups.deleted_unread IS 'Number of messages that retention has deleted before the group had settled them. settled includes them.';
 COMMENT ON COLUMN queen.consumer_groups.leased_partitions IS 'Number of partitions with messages under an active lease of the group.';
 COMMENT ON COLUMN queen.consumer_groups.settled IS 'Messages that the group has settled, that it skipped when it started, or that retention has removed.';

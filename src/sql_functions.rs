@@ -141,6 +141,7 @@ sql_functions! {
     queen_configure => Writes api::queue::configure;
     queen_configure_json => Writes api::queue::configure_json;
     queen_declare_jobs => Confirms api::queue::declare_jobs;
+    queen_configure_group => Confirms api::queue::configure_group;
     queen_drop_queue => Confirms api::queue::drop_queue;
     queen_dlq => Reads api::dlq::dlq;
     queen_dlq_list => Reads api::dlq::dlq_list;

@@ -1,1 +1,2 @@
 ALTER TABLE queen.maintenance_progress ADD clock_lead bigint, ADD server_started_at timestamptz;
+ALTER TABLE queen.subscription ADD options text;

@@ -101,7 +101,9 @@ pub fn pop_jobs(call: &Call, args: JobsArguments<'_>) -> Result<Datum> {
     let (tables, caller) = (Tables::default(), StatementSnapshot::of_caller());
     names::check_queue(queue)?;
     let (group, batch) = (arguments::group(consumer_group)?, arguments::at_least_one(batch, "batch", 1)?);
-    let may_share = declare_jobs::before_pop(&tables, settings::tenant()?, queue, group, wishes)?;
+    let Some(may_share) = declare_jobs::before_pop(&tables, settings::tenant()?, queue, group, wishes)? else {
+        return call.rows().done();
+    };
     let (pops, batch) = if may_share && own_leases != Some(true) { (1, batch) } else { (batch, 1) };
     let target = PopTarget { queue, consumer_group, batch: Some(batch), partition: None };
     let options = PopOptions {

@@ -1,5 +1,6 @@
 //! SQL functions that configure and drop queues.
 
+use crate::broker::groups::options as group_options;
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
 use crate::broker::queues::declare_jobs::declare;
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
@@ -14,6 +15,7 @@ use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_queue::Settings;
 use queen_core::names;
 use queen_core::options::{Interface, Mode, QueueOptions, option_numbers};
+use std::borrow::Cow;
 
 arguments! {
     pub struct ConfigureArguments<'a> {
@@ -32,9 +34,7 @@ pub fn configure(call: &Call, args: ConfigureArguments<'_>) -> Result<Datum> {
         (Interface::Sql, Governance::Allowed)
     };
     let options = apply(args.queue, changes, args.mode, interface, governance)?;
-    for (option, reason) in options.without_effect(changes) {
-        pgrx::notice!("option {option} has no effect: {reason}");
-    }
+    name_idle_options(&options, changes);
     Ok(call.value(Value::Jsonb(&options.to_json())))
 }
 
@@ -52,6 +52,40 @@ pub fn configure_json(call: &Call, args: ConfigureJsonArguments<'_>) -> Result<D
     Ok(call.value(Value::Text(&options.to_json())))
 }
 
+arguments! {
+    pub struct ConfigureGroupArguments<'a> {
+        queue: &'a str,
+        consumer_group: Option<&'a str>,
+        options: Option<Jsonb<'a>>,
+        subscription_mode: Option<&'a str>,
+    }
+}
+
+pub fn configure_group(call: &Call, args: ConfigureGroupArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    let (tables, name) = (Tables::default(), crate::api::arguments::group(args.consumer_group)?);
+    let changes = with_plain_numbers(args.options.map_or("{}", |options| options.0));
+    let start = super::pop::start(args.subscription_mode.or(Some("all")), None)?;
+    let (queue, group) = group_options::lock(&tables, settings::tenant()?, args.queue, name, start)?;
+    let own = group_options::configure(&tables, &queue, &group, &changes)?;
+    name_idle_options(&own.over(&queue.options), &changes);
+    Ok(call.value(Value::Jsonb(&own.describe(&queue.options).to_string())))
+}
+
+fn name_idle_options(options: &QueueOptions, changes: &str) {
+    for (option, reason) in options.without_effect(changes) {
+        pgrx::notice!("option {option} has no effect: {reason}");
+    }
+}
+
+fn with_plain_numbers(changes: &str) -> Cow<'_, str> {
+    let Some((replaced, warnings)) = option_numbers::replace_in_json(changes) else { return changes.into() };
+    for warning in warnings {
+        pgrx::warning!("{warning}");
+    }
+    replaced.into()
+}
+
 fn apply(
     queue: &str,
     changes: &str,
@@ -61,11 +95,7 @@ fn apply(
 ) -> Result<QueueOptions> {
     names::check_queue(queue)?;
     let mode = Mode::parse(mode)?;
-    let replaced = option_numbers::replace_in_json(changes);
-    for warning in replaced.iter().flat_map(|(_, warnings)| warnings) {
-        pgrx::warning!("{warning}");
-    }
-    let changes = replaced.as_ref().map_or(changes, |(changes, _)| changes);
+    let changes = &*with_plain_numbers(changes);
     let options =
         configure_queue(&Tables::default(), settings::tenant()?, queue, changes, mode, interface, governance)?;
     for conflict in options.conflicts(changes) {

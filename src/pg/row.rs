@@ -83,6 +83,10 @@ impl<'s> Row<'s> {
     pub fn int8(&self, column: usize) -> i64 {
         self.values[column].value() as i64
     }
+    /// Returns whether this column or a later one is not NULL.
+    pub fn has_value_from(&self, column: usize) -> bool {
+        self.nulls.iter().skip(column).any(|is_null| !is_null)
+    }
     pub fn opt_int8(&self, column: usize) -> Option<i64> {
         (!self.nulls[column]).then(|| self.int8(column))
     }

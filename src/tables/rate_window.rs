@@ -112,5 +112,5 @@ pub fn remove_unused(tables: &Tables) {
 
 fn limit_of(tables: &Tables, gid: i64) -> Result<Option<RateLimit>> {
     let Some(group) = subscription::by_gid(tables, gid) else { return Ok(None) };
-    Ok(queue::by_qid(tables, group.qid)?.and_then(|queue| queue.options.rate()))
+    Ok(queue::by_qid(tables, group.qid)?.and_then(|queue| group.options(&queue).rate()))
 }

@@ -5,12 +5,18 @@ use crate::pg::datum::Value;
 use crate::pg::index_scan::{InProgress, Visibility, eq};
 use crate::pg::invalidation::list_changed;
 use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
+use crate::pg::table::Table;
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
 use crate::pg::{clock, spi, transaction};
+use crate::tables::group_options::Parsed;
+use crate::tables::queue::Queue;
+use crate::tables::rare_feature::{self, Users};
 use foldhash::HashMap;
+use queen_core::options::{GroupOptions, QueueOptions};
 use queen_core::segment::transaction_hash;
+use std::rc::Rc;
 
 /// The name of the default group, which consumers join if they name no group.
 pub const QUEUE_MODE: &str = "__QUEUE_MODE__";
@@ -63,9 +69,31 @@ pub struct Subscription {
     pub paused: bool,
     /// The writer of the row, if the group was ever paused.
     pub resumed_by: Origin,
+    own: Option<Rc<Parsed>>,
 }
 
-fn from_row(row: &Row<'_>) -> Subscription {
+impl Subscription {
+    /// Returns the options that apply to the group.
+    pub fn options(&self, queue: &Queue) -> Rc<QueueOptions> {
+        self.own.as_ref().map_or_else(|| queue.options.clone(), |own| own.over(&queue.options))
+    }
+
+    pub fn own_options(&self) -> GroupOptions {
+        self.own.as_ref().map(|parsed| parsed.own.clone()).unwrap_or_default()
+    }
+
+    pub fn has_own(&self, option: &str) -> bool {
+        self.own.as_ref().is_some_and(|parsed| parsed.own.has(option))
+    }
+}
+
+fn options_column(table: &Table) -> Option<usize> {
+    table.position_of("options", pgrx::pg_sys::TEXTOID)
+}
+
+fn from_row(table: &Table, row: &Row<'_>) -> Subscription {
+    let options =
+        row.has_value_from(table.columns_by_position()).then(|| row.opt_text(options_column(table)?)).flatten();
     Subscription {
         gid: row.int8(0),
         qid: row.int8(1),
@@ -76,17 +104,18 @@ fn from_row(row: &Row<'_>) -> Subscription {
         conflation: row.bool(7),
         paused: row.opt_int8(8).is_some(),
         resumed_by: row.opt_int8(10).map_or(Origin::NONE, |_| row.origin),
+        own: options.map(|text| Parsed::of(row.int8(0), text)),
     }
 }
 
 pub fn find(tables: &Tables, qid: i64, name: &str) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find_unique(0, &[KeyColumn::Int8(1, qid), KeyColumn::Text(2, name)], from_row)
+    table.find_unique(0, &[KeyColumn::Int8(1, qid), KeyColumn::Text(2, name)], |row| from_row(&table, row))
 }
 
 pub fn by_gid(tables: &Tables, gid: i64) -> Option<Subscription> {
     let table = tables.subscription().borrow();
-    table.find_unique(1, &[KeyColumn::Int8(0, gid)], from_row)
+    table.find_unique(1, &[KeyColumn::Int8(0, gid)], |row| from_row(&table, row))
 }
 
 pub fn is_known(tables: &Tables, gid: i64) -> bool {
@@ -99,10 +128,14 @@ pub fn is_known(tables: &Tables, gid: i64) -> bool {
 
 /// Returns whether the group is registered now, or will be if an open transaction commits.
 pub fn may_be_registered(tables: &Tables, gid: i64) -> bool {
+    may_have_row(tables, gid, |_, row| row.bool(3))
+}
+
+fn may_have_row(tables: &Tables, gid: i64, fits: impl Fn(&Table, &Row<'_>) -> bool) -> bool {
     let table = tables.subscription().borrow();
     let mut scan = table.scan(1, &[eq(1, Value::Int8(gid))], Visibility::IncludingUncommitted);
-    let flags: Vec<bool> = std::iter::from_fn(|| scan.forward().map(|row| row.bool(3))).collect();
-    // The scan finds no row if the group is registered at this very moment.
+    let flags: Vec<bool> = std::iter::from_fn(|| scan.forward().map(|row| fits(&table, &row))).collect();
+    // The scan finds no row if the group is changed at this very moment.
     flags.is_empty() || flags.contains(&true)
 }
 
@@ -129,7 +162,7 @@ fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subsc
     for &visibility in visibilities {
         let mut scan = table.scan(0, &[eq(1, Value::Int8(qid))], visibility);
         while let Some(row) = scan.forward() {
-            let subscription = from_row(&row);
+            let subscription = from_row(&table, &row);
             match places.get(&subscription.gid) {
                 // If another transaction is changing the group, use the earlier start time of its old and new rows, and
                 // each of the flags `registered` and `conflation` that either row sets, because the change may still
@@ -212,6 +245,7 @@ pub fn create(tables: &Tables, qid: i64, name: &str, new: NewSubscription) -> Su
         conflation,
         paused: false,
         resumed_by: Origin::NONE,
+        own: None,
     };
     insert(tables, &subscription, &OtherColumns::new(start.mode()));
     subscription
@@ -248,7 +282,11 @@ fn lock_row(tables: &Tables, gid: i64) -> Option<(Tid, Subscription, OtherColumn
                 reason: row.opt_text(9).map(str::to_owned),
                 resumed_at: row.opt_int8(10),
             };
-            (row.tid, from_row(row), OtherColumns { mode: row.text(4).to_owned(), created_at: row.int8(6), pause })
+            (
+                row.tid,
+                from_row(&table, row),
+                OtherColumns { mode: row.text(4).to_owned(), created_at: row.int8(6), pause },
+            )
         })?;
         if table.lock(found.0, Strength::Change, IfLocked::Wait) == Lock::Held {
             return Some(found);
@@ -296,6 +334,25 @@ pub fn set_start(tables: &Tables, gid: i64, start_at: i64) -> bool {
     })
 }
 
+/// The caller has locked the group with [`lock_group`].
+pub fn set_options(tables: &Tables, gid: i64, options: &GroupOptions) {
+    replace(tables, gid, |stored, _| {
+        stored.own = options.to_stored().map(|text| Parsed::of(gid, &text));
+        Some(())
+    });
+    rare_feature::announce();
+}
+
+/// Returns `false` only if all options of the group are those of its queue. That rarely reads a row.
+pub fn may_have_options(tables: &Tables, gid: i64) -> bool {
+    thread_local! {
+        static USERS: Users = Users::default();
+    }
+    USERS.with(|users| {
+        users.may_include(gid, || may_have_row(tables, gid, |table, row| from_row(table, row).own.is_some()))
+    })
+}
+
 /// Pauses a group. Returns `false` if the group is already paused or does not exist.
 pub fn pause(tables: &Tables, gid: i64, reason: Option<&str>) -> bool {
     replace(tables, gid, |_, rest| {
@@ -335,7 +392,13 @@ fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
 /// An application's foreign key may refer to the row, so it is never deleted and inserted again.
 fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
     transaction::require_durable();
-    tables.subscription().borrow().update(tid, &values(s, rest));
+    let (table, options) = (tables.subscription().borrow(), s.own_options().to_stored());
+    let mut row = values(s, rest).to_vec();
+    if let Some(column) = options_column(&table) {
+        row.resize(column, Value::Null);
+        row.push(Value::opt_text(options.as_deref()));
+    }
+    table.update(tid, &row);
 }
 
 fn values<'a>(s: &'a Subscription, rest: &'a OtherColumns) -> [Value<'a>; 11] {

@@ -197,6 +197,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("replay_other_groups", "NULL, NULL, NULL", &nobody),
         call("seal_repair", "NULL, NULL, NULL", &nobody),
         call("configure", "'r'", &admin_or_serve),
+        call("configure_group", "'grouped', 'g'", &admin),
         call("declare_jobs", "'jobs'", &admin),
         call("configure_json", "'r', '{}'", &sidecar),
         call("drop_queue", "'nowhere'", &admin_or_serve),

@@ -52,6 +52,7 @@ const CALLS: &[&str] = &[
     "SELECT queen.pop('q', 'h', batch => 9, subscription_mode => 'all')",
     "SELECT queen.pop('q', 'i', partition => 'Default')",
     "SELECT queen.pop_jobs('undeclared', settings => '{}')",
+    "SELECT queen.configure_group('grouped', 'g')",
     "SELECT queen.pop_each('nowhere', batch => 2)",
     "SELECT queen.pop_matching('new', consumer_group => 'h', subscription_mode => 'all')",
     "SELECT queen.pop_json('q', 'k', subscription_mode => 'all')",

@@ -33,8 +33,8 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
   const orderedQueues = new Set(ordered ? settings.queues : []);
   for (const queue of settings.queues) {
     const { rows } = await connection.fetch(DECLARE, [queue, group, JSON.stringify(wishes)]);
-    const { mode, notes }: { mode: string; notes: string[] } = JSON.parse(rows[0]?.[0] ?? "");
-    if (mode === "refused") throw new Error(notes[0]);
+    const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(rows[0]?.[0] ?? "");
+    if (changes) logger.info(changes);
     if (mode === "ordered") orderedQueues.add(queue);
     for (const note of notes) logger.warn(note);
   }

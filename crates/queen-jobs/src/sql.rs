@@ -97,6 +97,7 @@ const CONFIGURE: &str = "SELECT queen.configure($1::json ->> 'queue', ($1::json 
 struct Declared {
     mode: String,
     notes: Vec<String>,
+    changes: Option<String>,
 }
 
 /// Returns the statement that waits for messages. Its argument has a line for the group and one for each queue, because
@@ -216,12 +217,11 @@ impl<D: Driver> Backend for D {
             let settings = setup.settings();
             let argument = json!({"queue": setup.queue, "group": setup.group, "settings": settings}).to_string();
             let rows = self.query(Line::Settling, DECLARE, &argument).await?;
-            let Declared { mode, notes } = serde_json::from_str(&rows.concat()).map_err(broken)?;
-            let mode = match mode.as_str() {
-                "parallel" => Mode::Parallel,
-                "ordered" => Mode::Ordered,
-                _ => return Err(Error::Configuration(notes.into_iter().next().unwrap_or(mode))),
-            };
+            let Declared { mode, notes, changes } = serde_json::from_str(&rows.concat()).map_err(broken)?;
+            let mode = if mode == "parallel" { Mode::Parallel } else { Mode::Ordered };
+            if let Some(changes) = changes {
+                tracing::info!("{changes}");
+            }
             for note in notes {
                 tracing::warn!("{note}");
             }

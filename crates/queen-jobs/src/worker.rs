@@ -285,8 +285,8 @@ impl Worker {
     }
 
     /// Keeps the order of jobs with the same [`Options::key`](crate::Options::key): each starts when the one before is
-    /// done or a dead letter. Jobs with different keys run at once. The worker leaves the queue option `parallel` alone,
-    /// so a queue that another worker has made parallel has no order.
+    /// done or a dead letter. Jobs with different keys run at once. The order is that of the worker's group, whatever
+    /// other groups have.
     pub fn ordered(self) -> Self {
         Self { is_ordered: true, ..self }
     }

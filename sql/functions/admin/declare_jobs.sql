@@ -1,10 +1,13 @@
 -- Sets up a queue for a worker of jobs, and returns how the worker must take them. The job libraries call it at each start.
 --
 -- - The first worker sets parallel to all, unless it is ordered, and turns deadlines on. A queue for which an
---   administrator has chosen a maxDeliveries above 0 counts as set up.
+--   administrator has chosen a maxDeliveries above 0 counts as set up. No default overwrites what somebody has chosen with
+--   queen.configure. Under a chosen parallel, the worker keeps the order.
+-- - An ordered worker of a parallel queue gives its group an order of its own, unless that has read in parallel before.
 -- - Every worker raises maxDeliveries to three times its attempts. A value from queen.configure stays, also 0, until
 --   it is set to null.
--- - If another group reads an ordered queue that no worker has set up, no option changes.
+-- - If another group reads an ordered queue that no worker has set up, no default applies to the queue. The worker's
+--   group gets maxDeliveries and deadlines for itself.
 -- - If the queue deletes finished jobs, the group is created, so that its jobs stay until its worker has run them.
 --
 -- Arguments:
@@ -17,10 +20,10 @@
 --                   - keepSeconds (0): the first worker sets completedRetentionSeconds, if the queue has no retention
 --                     and no other group.
 --                   - deadLetterTo, setKeepSeconds: set these two options, also in a queue that is set up.
--- Result: {"mode", "notes"}. notes are texts for the worker's log. mode is one of:
+-- Result: {"mode", "notes", "changes"}. notes are warnings for the worker's log. changes is a text for it, and is missing unless
+--         the call has changed a queue that existed. mode is one of:
 --         - parallel: several jobs may share a lease.
 --         - ordered: queen.pop_jobs gives each job a lease of its own. Defer with the status release.
---         - refused: the worker is not ordered, but an administrator has made the queue so. The first note says what to do.
 -- Errors: QN001 (invalid name); QN006 (a setting has the wrong type or is out of range); QN007 (unknown setting).
 -- Example: SELECT queen.declare_jobs('emails', settings => '{"attempts": 25, "keepSeconds": 604800}');
 -- Tables: queen.first_wait (read); queen.subscription (written as by a first pop); queen.queue, queen.dlq_event (written as by queen.configure).

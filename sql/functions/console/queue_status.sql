@@ -18,7 +18,7 @@
 --           "lastMessageAt"}. deadLetters counts those of the group.
 --         - groups: {"group", "waiting", "inProgress", "behindSeconds", "deadLetters", "paused", "pausedBy",
 --           "pausedAt", "pausedReason", "due", "dueSeconds", "reason", "workers"}, those that are furthest behind first.
---           The last four are as in queen.status.
+--           The last four are as in queen.status. "ownOptions" has the options that the group does not take from the queue.
 -- Errors: QN013 (no such queue); 22023 (unknown sort, after with sort => 'lag', or negative max_rows).
 -- Example: SELECT queen.queue_status('orders') -> 'distribution';
 -- Tables: queen.queue, queen.partition, queen.segment, queen.trimmed, queen.subscription, queen.cursor, queen.dlq_tally,
@@ -85,6 +85,7 @@ BEGIN
                               'deadLetters', coalesce(d.n, 0), 'paused', s.paused_at IS NOT NULL, 'pausedAt', s.paused_at,
                               'pausedReason', s.pause_reason, 'due', l.due, 'reason', l.reason, 'workers', l.workers,
                               'dueSeconds', round(greatest(extract(epoch FROM now - l.due_since), 0), 1),
+                              'ownOptions', (SELECT o.own FROM queen.group_option o WHERE o.gid = s.gid),
                               'pausedBy', CASE WHEN s.paused_at IS NOT NULL THEN (
                                   SELECT e.actor FROM queen.dlq_event e
                                    WHERE e.tenant = me AND e.dlq_id IS NULL AND e.action IN ('group_paused', 'group_auto_paused') AND e.queue = this.name

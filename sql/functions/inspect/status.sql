@@ -112,7 +112,9 @@ BEGIN
         SELECT d.queue, d.consumer_group, d.pending, d.processing, d.total_lag, d.settled, d.behind, d.overdue_at,
                coalesce(d.due, d.total_lag) AS due, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) AS overdue,
                d.reason, coalesce(d.workers, 0) AS workers, d.failing, d.failing_since,
-               s.paused_at, s.pause_reason, s.gid, s.registered, q.options,
+               s.paused_at, s.pause_reason, s.gid, s.registered,
+               CASE WHEN s.options IS NULL THEN q.options
+                    ELSE (SELECT o.options::text FROM queen.group_option o WHERE o.gid = s.gid) END AS options,
                row_number() OVER (ORDER BY s.paused_at IS NULL, round(greatest(extract(epoch FROM now - d.overdue_at), 0), 1) DESC,
                                            d.behind DESC, d.total_lag DESC, d.queue, d.consumer_group) AS rank
           FROM depth d

@@ -148,10 +148,10 @@ impl Search<'_> {
         group: &Subscription,
         pop: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let limit = queue.options.concurrency_limits().group;
+        let limit = group.options(queue).concurrency_limits().group;
         // A conflating group has no parallel partitions, and `auto_ack` leases nothing.
         let counts_leases = limit > 0 && !group.conflation && !self.request.auto_ack;
-        let (tables, rate) = (self.tables, queue.options.rate());
+        let (tables, rate) = (self.tables, group.options(queue).rate());
         if !counts_leases && rate.is_none() {
             return pop(self);
         }
@@ -338,7 +338,7 @@ impl Search<'_> {
             Ok::<_, Error>(!self.is_complete())
         })?;
         // `auto_ack` leases nothing, so it also reads the partitions that are hidden because they are at their limit.
-        if self.request.auto_ack && queue.options.concurrency_limits().partition > 0 && !self.is_complete() {
+        if self.request.auto_ack && group.options(queue).concurrency_limits().partition > 0 && !self.is_complete() {
             for (hint, _) in delivery_hint::between(tables, group.gid, (PARKED, PARKED), None, usize::MAX) {
                 if !self.is_complete()
                     && !passed.has(hint.pid)

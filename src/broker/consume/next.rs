@@ -8,6 +8,7 @@ use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::pg::{clock, procedure, waiters};
 use crate::tables::queue::Queue;
+use crate::tables::subscription;
 use crate::tables::subscription::Start;
 use queen_core::options::Interface;
 use std::cell::Cell;
@@ -97,7 +98,8 @@ impl Next {
             || queue.options.is_last_delivery(first.attempt)
             || limits.group > 0
             || limits.partition > 0
-            || queue.options.rate_limit > 0;
+            || queue.options.rate_limit > 0
+            || subscription::may_have_options(tables, first.gid);
         if delivered >= i64::from(self.batch) || may_be_cut_short {
             // The queue may have more messages, and pushes wake nobody else while one consumer gathers.
             waiters::wake_consumer(first.partition.qid, &self.group);

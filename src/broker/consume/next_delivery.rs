@@ -84,12 +84,12 @@ pub(super) fn is_due(consumer: &Consumer<'_>) -> bool {
 
 /// Returns when `rateLimit` allows the group's next delivery, or `None` if it allows one now.
 fn rate_limited_until(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<i64> {
-    Some(Window::read(tables, group.gid, queue.options.rate()?).room(tables, 1).err()?.until)
+    Some(Window::read(tables, group.gid, group.options(queue).rate()?).room(tables, 1).err()?.until)
 }
 
 /// Returns whether the group has reached the queue's `concurrency`.
 fn group_limit(tables: &Tables, queue: &Queue, group: &Subscription) -> Option<Full> {
-    let limit = queue.options.concurrency_limits().group;
+    let limit = group.options(queue).concurrency_limits().group;
     let leases = Leases { gid: group.gid, pid: None, purpose: Purpose::Wait };
     (limit > 0).then(|| leases.room(tables, limit, 1).err()).flatten()
 }

@@ -176,7 +176,7 @@ pub fn file(
         code,
         payload_hash: evidence.keyed_hash(),
         attempts: failure.attempts,
-        retry_policy: queue.options.retry_policy(),
+        retry_policy: group.options(queue).retry_policy(),
         traceparent: traceparent.map(|text| names::cut(&names::clean_error_text(&text), 256)),
         redaction: evidence.redaction.to_owned(),
         status: PENDING.to_owned(),

@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod drop;
 pub mod idle;
+pub mod options;
 pub mod pause;
 pub mod seek;
 pub mod start;

@@ -73,6 +73,16 @@ pub fn for_worker(tables: &Tables, queue: &Queue, name: &str) {
     for_pop(tables, queue, name, FROM_OLDEST, None);
 }
 
+/// Returns a group whose options the caller changes, and locks it. Creates a missing one with this start.
+pub fn for_options(tables: &Tables, queue: &Queue, name: &str, start: Start) -> Subscription {
+    subscription::lock_group(queue.qid, name);
+    let new = NewSubscription { start: if name == QUEUE_MODE { Start::All } else { start }, ..FROM_OLDEST };
+    subscription::find(tables, queue.qid, name).unwrap_or_else(|| match new.start.is_new() {
+        true => create_at_end(tables, queue, name, new, None),
+        false => create_with_sweep(tables, queue, name, new),
+    })
+}
+
 /// Returns the group that a seek moves. The caller sets the cursors of a new group, and writes its delivery hints.
 pub fn for_seek(tables: &Tables, queue: &Queue, name: &str, new: NewSubscription) -> Subscription {
     let group = find_or_lock(tables, queue, name).unwrap_or_else(|| create(tables, queue, name, new));

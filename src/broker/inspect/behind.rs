@@ -35,7 +35,14 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    pub fn add(&mut self, tables: &Tables, queue: &Queue, stored: &mut StoredRange, progress: &GroupProgress) {
+    pub fn add(
+        &mut self,
+        tables: &Tables,
+        queue: &Queue,
+        group: &Subscription,
+        stored: &mut StoredRange,
+        progress: &GroupProgress,
+    ) {
         let due = progress.due;
         self.processing += progress.processing;
         self.in_parallel += if due.is_ordered { 0 } else { progress.processing };
@@ -49,7 +56,7 @@ impl Backlog {
         self.resting += due.resting;
         if due.is_ordered {
             self.behind_pause += if due.resting > 0 { due.messages } else { 0 };
-        } else if (1..=progress.processing).contains(&queue.options.concurrency_limits().partition.into()) {
+        } else if (1..=progress.processing).contains(&group.options(queue).concurrency_limits().partition.into()) {
             self.in_full_partitions += due.messages;
         }
         let delay = i64::from(queue.options.hold_seconds()) * 1_000_000;
@@ -66,14 +73,17 @@ impl Backlog {
             return None;
         }
         let now = clock::now();
-        let is_group_full = (1..=self.in_parallel).contains(&queue.options.concurrency.into());
+        let is_group_full = (1..=self.in_parallel).contains(&group.options(queue).concurrency.into());
         let signs = Signs {
             is_paused: group.paused,
             due: self.due,
             due_for: self.due_since.map_or(0, |since| now - since),
             resting: self.resting,
             behind_pause: self.behind_pause,
-            is_at_rate_limit: queue.options.rate().is_some_and(|limit| is_at_rate_limit(tables, group.gid, limit)),
+            is_at_rate_limit: group
+                .options(queue)
+                .rate()
+                .is_some_and(|limit| is_at_rate_limit(tables, group.gid, limit)),
             is_at_concurrency_limit: is_group_full || self.in_full_partitions + self.behind_pause == self.due,
             has_consumer: if workers > 0 { Some(true) } else { self.has_consumer(tables, group.gid, now) },
         };

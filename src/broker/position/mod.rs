@@ -24,7 +24,8 @@ pub use busy::busy_partitions;
 use ordered::HeldCursor;
 use parallel::HeldReceived;
 use queen_core::delivery::parallel::{Received, Writer};
-use queen_core::options::ConcurrencyLimits;
+use queen_core::options::{ConcurrencyLimits, QueueOptions};
+use std::rc::Rc;
 
 /// How often a waiting consumer looks whether an open transaction has rolled back, which wakes nobody. In microseconds.
 pub const RECHECK: i64 = 1_000_000;
@@ -104,15 +105,20 @@ impl<'a> Consumer<'a> {
         (self.group.gid, self.partition.pid)
     }
 
+    /// Returns the options that apply to the group.
+    pub fn options(&self) -> Rc<QueueOptions> {
+        self.group.options(self.queue)
+    }
+
     /// Returns whether the options let several consumers share the partition. A conflating group never does.
     pub fn may_share(&self) -> bool {
-        self.queue.options.parallel.includes(&self.partition.name) && !self.group.conflation
+        self.options().parallel.includes(&self.partition.name) && !self.group.conflation
     }
 
     /// Returns the limits on leases that can stop this partition while others go on. Each comes with the partition in
     /// which it counts, or `None` for all.
     pub fn limits(&self) -> impl Iterator<Item = (Option<i64>, i32)> {
-        let ConcurrencyLimits { shared, partition, .. } = self.queue.options.concurrency_limits();
+        let ConcurrencyLimits { shared, partition, .. } = self.options().concurrency_limits();
         let own = (partition > 0 && partition != shared).then_some((Some(self.partition.pid), partition));
         own.into_iter().chain((shared > 0 && self.may_share()).then_some((None, shared)))
     }

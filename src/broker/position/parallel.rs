@@ -11,8 +11,11 @@ use crate::pg::{clock, turn};
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::parallel_cursor::{self, Newest};
+use crate::tables::partition;
+use crate::tables::subscription::Subscription;
 use crate::tables::{queue, segment, subscription};
 use queen_core::delivery::parallel::{Received, Writer};
+use queen_core::options::Parallel;
 
 /// How often a waiting consumer looks at due messages that another transaction is changing, in microseconds.
 const IN_USE_RECHECK: i64 = 50_000;
@@ -134,14 +137,26 @@ pub fn wait_for_switch(consumer: &Consumer<'_>) -> bool {
 pub(super) fn allow_first_pop(consumer: &Consumer<'_>) -> Option<Guard> {
     let guard = Guard::shared(Resource::ParallelOption(consumer.queue.qid), IfLocked::Skip)?;
     let queue = &queue::by_qid(consumer.tables, consumer.queue.qid).ok()??;
-    Consumer { queue, ..*consumer }.may_share().then_some(guard)
+    let group = &subscription::by_gid(consumer.tables, consumer.group.gid)?;
+    Consumer { queue, group, ..*consumer }.may_share().then_some(guard)
 }
 
 /// Keeps the queue's groups from beginning to read in parallel until this transaction ends. Returns `false` if one has
 /// begun already, perhaps in an open transaction.
 pub fn forbid_first_pops(tables: &Tables, qid: i64) -> bool {
     lock(Resource::ParallelOption(qid), IfLocked::Wait);
-    !subscription::of_queue(tables, qid).iter().any(|group| has_begun(tables, group.gid))
+    !subscription::of_queue(tables, qid).iter().any(|group| !group.has_own("parallel") && has_begun(tables, group.gid))
+}
+
+/// Like [`forbid_first_pops`]. Returns the lowest value of the option `parallel` that the group can still get.
+pub fn least_option(tables: &Tables, group: &Subscription) -> Parallel {
+    lock(Resource::ParallelOption(group.qid), IfLocked::Wait);
+    let is_named = |&pid: &i64| partition::by_pid(tables, pid).is_none_or(|one| !Parallel::Default.includes(&one.name));
+    match partitions(tables, group.gid) {
+        begun if begun.is_empty() => Parallel::None,
+        begun if begun.iter().any(is_named) => Parallel::All,
+        _ => Parallel::Default,
+    }
 }
 
 /// Returns whether the group has read any partition in parallel, perhaps in an open transaction.

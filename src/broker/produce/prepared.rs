@@ -11,15 +11,20 @@ use crate::pg::{clock, transaction, worker_times};
 use crate::settings;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
+use crate::tables::subscription;
 use crate::tables::timer::{self, NewTimer};
 use queen_core::secrets::envelope::KeyRing;
 
 /// Returns whether a timer can do the same as these pushes, which go to one partition.
 pub(super) fn may_put_off(queue: &Queue, pushes: &[Push<'_>], of_partition: &[usize]) -> bool {
     let fits_a_timer = |push: &Push<'_>| push.id.is_some() && push.unique_until.is_none() && !push.by_broker;
+    let name = &pushes[of_partition[0]].partition;
     // A program that schedules nothing has no reason to run timers itself.
     (worker_times::serves_this_database() && settings::background_worker() && settings::fire_timers())
-        && queue.options.parallel.includes(&pushes[of_partition[0]].partition)
+        && queue.options.parallel.includes(name)
+        && subscription::of_queue(&Tables::default(), queue.qid)
+            .iter()
+            .all(|group| group.options(queue).parallel.includes(name))
         && of_partition.iter().all(|&i| fits_a_timer(&pushes[i]))
 }
 

@@ -1,14 +1,14 @@
 //! Creates queues with options, and changes the options of existing queues.
 
-use crate::broker::groups::activity;
+use crate::broker::groups::{activity, options as group_options};
 use crate::broker::position;
-use crate::broker::storage::delivery_hints;
+
 use crate::error::{Error, ErrorKind, Result, error};
 use crate::pg::reserve;
 use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::queue::{self, Queue};
-use crate::tables::{compatible_release, dead_letter, dlq_event, rate_window, subscription};
+use crate::tables::{compatible_release, dead_letter, dlq_event, subscription};
 use queen_core::jobs::job_queue::Setup;
 use queen_core::options::{Interface, Mode, QueueOptions};
 
@@ -75,6 +75,7 @@ pub fn configure(
         reserve::release_if_full();
     }
     change(tables, &queue, &options, setup);
+    group_options::name_exempt_groups(tables, &queue, changes);
     Ok(options)
 }
 
@@ -98,40 +99,20 @@ pub(super) fn change(tables: &Tables, queue: &Queue, options: &QueueOptions, set
     if options.group_idle_seconds != queue.options.group_idle_seconds {
         activity::forget_queue(tables, queue.qid);
     }
-    if options.rate_limit == 0 && queue.options.rate_limit > 0 {
-        rate_window::remove_of_queue(tables, queue.qid);
-    }
+
     audit(&queue.name, &queue.options, options);
-    announce(tables, queue, options);
+    let groups = subscription::of_queue(tables, queue.qid);
+    for group in &groups {
+        group_options::announce(tables, group, &group.options(queue), &group.own_options().over(options));
+    }
+    if (&options.namespace, &options.task) != (&queue.options.namespace, &queue.options.task) || groups.is_empty() {
+        transaction::wake_consumers(queue.qid);
+    }
 }
 
 fn needs_admin(action: &str) -> Error {
     error(ErrorKind::PermissionDenied, format!("{action} needs the role queen_admin"))
         .with_hint("Call queen.configure as a member of queen_admin, or use a current sidecar as an admin client.")
-}
-
-/// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
-fn announce(tables: &Tables, queue: &Queue, new: &QueueOptions) {
-    let old = &queue.options;
-    let delay = QueueOptions::hold_seconds;
-    // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
-    let is_faster = delay(new) < delay(old) || new.parallel > old.parallel;
-    let (old_limit, new_limit) = (old.concurrency_limits(), new.concurrency_limits());
-    // Pops have hidden the partitions that were at the old limit.
-    if is_faster
-        || (old_limit.partition > 0
-            && (new_limit.partition, new_limit.shared) != (old_limit.partition, old_limit.shared))
-    {
-        subscription::of_queue(tables, queue.qid).iter().for_each(|group| delivery_hints::sweep(tables, group));
-    }
-    let has_new_limits = new_limit != old_limit || new.rate() != old.rate();
-    if is_faster
-        || has_new_limits
-        || new.parallel != old.parallel
-        || (&new.namespace, &new.task) != (&old.namespace, &old.task)
-    {
-        transaction::wake_consumers(queue.qid);
-    }
 }
 
 /// Records in the audit log any change to sensitive options, such as those for replay approval and retention.

@@ -1,13 +1,16 @@
 //! Sets up a queue for a worker. [`queen_core::jobs::job_queue`] has the rules.
 
 use super::configure;
+use crate::broker::groups::options as group_options;
 use crate::broker::groups::subscribe;
+use crate::broker::position::parallel::least_option;
 use crate::error::Result;
 use crate::pg::privilege;
 use crate::pg::table::Tables;
 use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{Start, Subscription};
 use crate::tables::{compatible_release, first_wait, subscription};
-use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Settings, Setup};
+use queen_core::jobs::job_queue::{Answer, JobQueue, Settings, Setup};
 use queen_core::options::{Interface, Parallel};
 
 pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
@@ -17,52 +20,80 @@ pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings:
         Some(queue) => (queue.options.as_ref().clone(), queue::setup(tables, queue)),
         None => (compatible_release::queue_defaults(Interface::Sql)?, Setup::default()),
     };
-    let other_group = other_group(tables, tenant, name, found.as_ref(), group);
-    let before = JobQueue { name, options, setup, other_group: other_group.as_deref() };
+    let groups: Vec<_> = found.iter().flat_map(|queue| subscription::of_queue(tables, queue.qid)).collect();
+    let other_group = other_group(tables, tenant, name, &groups, group);
+    let find_own = || subscription::find(tables, found.as_ref()?.qid, group);
+    let before = JobQueue {
+        name,
+        options,
+        setup,
+        other_group: other_group.as_deref(),
+        is_shared: other_group.is_some() || groups.iter().any(|other| other.name != group),
+        group: find_own().map(|own| own.own_options()).unwrap_or_default(),
+    };
+    let lock_own = |queue: &Queue| subscribe::for_options(tables, queue, group, Start::All);
     let mut after = before.clone();
-    let answer = after.declare(settings);
-    match found {
+    let mut answer = after
+        .declare(settings, || found.as_ref().map_or(Parallel::None, |queue| least_option(tables, &lock_own(queue))));
+    match &found {
         None => configure::create(tables, tenant, name, &before.options, &after.options, after.setup)?,
         // Workers that start together write only once, so none fails to serialize.
-        Some(_) if after == before => {}
-        Some(queue) => configure::change(tables, &queue, &after.options, after.setup),
+        Some(_) if (&after.options, after.setup) == (&before.options, before.setup) => {}
+        Some(queue) => {
+            configure::change(tables, queue, &after.options, after.setup);
+            answer.changes = after.changes_since(&before.options);
+        }
+    }
+    let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(answer) };
+    if after.group != before.group {
+        group_options::store(tables, &queue, &lock_own(&queue), &after.group);
     }
     // Retention waits only for groups that exist, and this one's worker may start long after the others.
-    if answer.mode != Mode::Refused
-        && after.options.completed_retention_seconds > 0
-        && let Some(queue) = queue::find(tables, tenant, name)?
-    {
+    if after.options.completed_retention_seconds > 0 {
         subscribe::for_worker(tables, &queue, group);
     }
     Ok(answer)
 }
 
-/// Sets the queue up again if it was dropped under a worker with these settings. Returns whether jobs may share a lease.
-pub fn before_pop(tables: &Tables, tenant: u128, name: &str, group: &str, settings: Option<&str>) -> Result<bool> {
-    let mut found = queue::find(tables, tenant, name)?;
-    // A worker changes no ordered queue that another group reads, so its pops need not try.
-    let needs_worker = |queue: &Queue| {
-        queue.options.max_deliveries == 0
-            && !queue::setup(tables, queue).is_by_worker()
-            && (queue.options.parallel == Parallel::All
-                || other_group(tables, tenant, name, Some(queue), group).is_none())
+/// Sets the queue or the group up again if it was dropped under a worker with these settings. Returns whether jobs may share
+/// a lease, or `None` if the worker must not pop yet.
+pub fn before_pop(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    group: &str,
+    settings: Option<&str>,
+) -> Result<Option<bool>> {
+    let find = || -> Result<_> {
+        Ok(queue::find(tables, tenant, name)?.map(|queue| (subscription::find(tables, queue.qid, group), queue)))
     };
+    // A worker changes no ordered queue that another group reads, so its pops need not try.
+    let needs_worker = |(own, queue): &(Option<Subscription>, Queue)| {
+        own.is_none()
+            || (queue.options.max_deliveries == 0
+                && !queue::setup(tables, queue).is_by_worker()
+                && (queue.options.parallel == Parallel::All
+                    || other_group(tables, tenant, name, &subscription::of_queue(tables, queue.qid), group).is_none()))
+    };
+    let mut found = find()?;
     if let Some(settings) = settings
         && found.as_ref().is_none_or(needs_worker)
         && privilege::may_execute("declare_jobs")
-        && queue::try_lock_name(tables, tenant, name)
     {
-        declare(tables, tenant, name, group, &Settings::parse(settings)?)?;
-        found = queue::find(tables, tenant, name)?;
+        let settings = Settings::parse(settings)?;
+        if group_options::try_lock(tables, tenant, name, group)? {
+            declare(tables, tenant, name, group, &settings)?;
+            found = find()?;
+        } else if settings.ordered {
+            return Ok(None);
+        }
     }
-    Ok(found.is_some_and(|queue| queue.options.parallel == Parallel::All))
+    let parallel = found.map(|(own, queue)| own.map_or(queue.options.parallel, |own| own.options(&queue).parallel));
+    Ok(Some(parallel == Some(Parallel::All)))
 }
 
-/// Returns a group other than `group` that reads the queue, or waits for it.
-fn other_group(tables: &Tables, tenant: u128, name: &str, queue: Option<&Queue>, group: &str) -> Option<String> {
-    let groups = queue.iter().flat_map(|queue| subscription::of_queue(tables, queue.qid));
-    groups
-        .map(|other| other.name)
-        .find(|other| other != group)
-        .or_else(|| first_wait::other_group(tables, tenant, name, group))
+/// Returns a group other than `group` that reads the queue or waits for it, and has no order of its own.
+fn other_group(tables: &Tables, tenant: u128, name: &str, groups: &[Subscription], group: &str) -> Option<String> {
+    let reader = groups.iter().find(|other| other.name != group && !other.has_own("parallel"));
+    reader.map(|other| other.name.clone()).or_else(|| first_wait::other_group(tables, tenant, name, group))
 }

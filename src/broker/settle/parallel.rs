@@ -13,10 +13,12 @@ use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::queue::{self, Queue};
+use crate::tables::queue;
 use crate::tables::segment::Stored;
+use crate::tables::subscription;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
+use queen_core::options::QueueOptions;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,7 +149,7 @@ fn settle_one(consumer: &Consumer<'_>, message: &Delivery, ack: &Ack<'_>, span: 
         Verdict::Deferred | Verdict::Released => {
             // This attempt does not count towards `maxDeliveries`, which is for messages that crash their consumers.
             // After a shared lease, it may have been one above the limit.
-            let limit = Some(consumer.queue.options.max_deliveries).filter(|&limit| limit > 0);
+            let limit = Some(consumer.options().max_deliveries).filter(|&limit| limit > 0);
             let attempts = message.attempts.min(limit.unwrap_or(i32::MAX)).saturating_sub(1);
             let deferrals = message.deferrals.saturating_add((verdict == Verdict::Deferred).into());
             give_back(consumer, &Delivery { due_at: pause_end(None), deferrals, attempts, ..*message });
@@ -174,10 +176,10 @@ pub(super) fn remove(consumer: &Consumer<'_>, delivery: &Delivery, offsets: &BTr
 fn delete(consumer: &Consumer<'_>, delivery: &Delivery) {
     delivery::delete(consumer.tables, delivery);
     transaction::require_durable();
-    if consumer.queue.options.concurrency_limits().partition > 0 {
+    if consumer.options().concurrency_limits().partition > 0 {
         delivery_hints::unpark(consumer);
     }
-    if has_limit(consumer.queue) {
+    if has_limit(&consumer.options()) {
         wake_for(consumer, delivery);
     }
 }
@@ -187,8 +189,8 @@ fn wake_for(consumer: &Consumer<'_>, delivery: &Delivery) {
     transaction::wake_some_consumers(consumer.queue.qid, (delivery.last - delivery.first + 1) as usize);
 }
 
-fn has_limit(queue: &Queue) -> bool {
-    queue.options.concurrency > 0 || queue.options.partition_concurrency > 0
+fn has_limit(options: &QueueOptions) -> bool {
+    options.concurrency > 0 || options.partition_concurrency > 0
 }
 
 pub(super) fn give_back(consumer: &Consumer<'_>, delivery: &Delivery) {
@@ -265,7 +267,9 @@ pub(super) fn complete_lease(tables: &Tables, tenant: u128, lease: u128) -> Resu
 /// Completes a lease whose only row this session has stored, without searching an index. Changes nothing and returns
 /// `false` if that takes more than deleting the row.
 pub(super) fn try_complete(tables: &Tables, tenant: u128, qid: i64, stored: &Delivery) -> Result<bool> {
-    let queue = queue::by_qid(tables, qid)?.filter(|queue| queue.tenant == tenant && !has_limit(queue));
+    let queue = queue::by_qid(tables, qid)?.filter(|queue| {
+        queue.tenant == tenant && !has_limit(&queue.options) && !subscription::may_have_options(tables, stored.gid)
+    });
     let Some(queue) = queue.filter(|_| delivery::delete_if_unchanged(tables, stored)) else { return Ok(false) };
     activity::note_use(tables, &queue, stored.gid);
     transaction::require_durable();

@@ -381,7 +381,7 @@ pub fn park(consumer: &Consumer<'_>, hint: &Hint) -> bool {
 /// Leads pops back to the parked partitions that have room, after the caller has deleted a lease.
 pub fn unpark(consumer: &Consumer<'_>) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let only = (consumer.queue.options.concurrency_limits().shared == 0).then_some(pid);
+    let only = (consumer.options().concurrency_limits().shared == 0).then_some(pid);
     let mut parked = delivery_hint::between(tables, gid, (PARKED, PARKED), only, usize::MAX);
     for (hint, _) in parked.iter().filter(|(_, is_changing)| !is_changing) {
         delivery_hint::delete(tables, hint);

@@ -86,8 +86,8 @@ class Worker:
     - `on_dead_letter`: a function that the worker calls with each job that it makes a dead letter, and the reason. The
       worker then settles the job, so the function is called again if the process dies meanwhile. It is not called for
       the broker's own dead letters: jobs past their deadline, and those that keep killing their workers.
-    - `ordered`: the jobs of an ordered partition run one after the other, also through retries. The worker leaves the
-      queue option `parallel` as it is.
+    - `ordered`: the jobs of an ordered partition run one after the other, also through retries. The order is that of
+      the worker's group, whatever other groups have.
     - `keep_finished`: the queues delete finished jobs after this time. It is stored with the queues.
     - `rates`: `{"ses": (14, 1)}` starts at most 14 jobs of that queue in any second, over all workers of the group.
       Retries count, too. It wins over `@job(rate=…)`. The limit is stored with the queue, until a worker sets 0 jobs.
@@ -260,8 +260,8 @@ class Worker:
                 arguments = {"queue": queue, "group": self.group, "settings": settings}
                 [(answer,)] = await _set_up(queue, partial(connection.fetch, DECLARE, arguments))
                 result, self.queue_settings[queue] = json.loads(answer), settings
-                if result["mode"] == "refused":
-                    raise ValueError(result["notes"][0])
+                if "changes" in result:
+                    logger.info("%s", result["changes"])
                 if result["mode"] == "ordered":
                     ordered.add(queue)
                 for note in result["notes"]:

@@ -15,6 +15,8 @@ pub(super) struct Declaration {
     pub schema: fn() -> Value,
     pub audit: Audit,
     pub effect: Effect,
+    /// Whether a group can have a value of its own. The broker must then read the option from the group.
+    pub for_groups: bool,
     /// Tells the reader of the manual where `defaults.rs` or `compatibility.rs` chooses another default.
     pub other_default: Option<&'static str>,
 }
@@ -28,6 +30,7 @@ impl Declaration {
         schema: || Value::Null,
         audit: Audit::No,
         effect: Effect::Always,
+        for_groups: false,
         other_default: None,
     };
 

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! /// The description, for the manual, the OpenAPI document and the console. Links are relative to docs/reference/.
-//! "jsonName" => field: Type = default, reader, Section, audit: …, effect: …, other_default: …;
+//! "jsonName" => field: Type = default, reader, Section, audit: …, effect: …, for_groups: …, other_default: …;
 //! ```
 //!
-//! The readers are in `readers.rs`. [`Declaration`] explains the last three keys, which are optional. Options are stored
+//! The readers are in `readers.rs`. [`Declaration`] explains the last four keys, which are optional. Options are stored
 //! in this order. A queue that was configured before an option existed has its default, so a default never changes.
 
 use super::declaration::{Audit, Declaration, Effect, Section, queue_options};
@@ -156,11 +156,11 @@ queue_options! {
     /// `release` is not counted. In a parallel partition, neither is one that ends with `retry`.
     /// The messages of an expired lease come one at a time, and one that has reached the limit in a batch comes once more, alone.
     /// [Workers](sql.md#declare_jobs) raise the limit unless you have set it. 0 means no limit.
-    "maxDeliveries" => max_deliveries: i32 = 0, NOT_NEGATIVE, Retries;
+    "maxDeliveries" => max_deliveries: i32 = 0, NOT_NEGATIVE, Retries, for_groups: true;
 
     /// A message becomes a dead letter instead of being delivered after its header `x-deadline`, an ISO timestamp with
     /// offset.
-    "deadlines" => deadlines: bool = false, Flag, Retries;
+    "deadlines" => deadlines: bool = false, Flag, Retries, for_groups: true;
 
     /// Pauses a group after this many dead letters with one fingerprint within `autoPauseSeconds`. 0 means never.
     "autoPauseCount" => auto_pause_count: i32 = 0, NOT_NEGATIVE, DeadLetters, audit: Audit::Values;
@@ -173,18 +173,18 @@ queue_options! {
 
     /// Which partitions are [parallel](../concepts.md#ordered-and-parallel-partitions), so that several consumers of a group
     /// work in them without order. `default` means only `Default` and the two for [priorities](options.md#priorities).
-    "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery,
+    "parallel" => parallel: Parallel = Parallel::None, Word(&["none", "default", "all"]), Delivery, for_groups: true,
         other_default: Some("`default` unless HTTP creates the queue");
 
     /// [How many messages](options.md#concurrency) a group processes at once in all parallel partitions. 0 means no limit.
-    "concurrency" => concurrency: i32 = 0, NOT_NEGATIVE, Limits,
+    "concurrency" => concurrency: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true,
         effect: Effect::Unless(
             |options, _| options.parallel == Parallel::None,
             "it limits only parallel partitions, and the option parallel is none",
         );
 
     /// How many messages a group processes at once in each parallel partition. 0 means no limit.
-    "partitionConcurrency" => partition_concurrency: i32 = 0, NOT_NEGATIVE, Limits,
+    "partitionConcurrency" => partition_concurrency: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true,
         effect: Effect::Unless(
             |options, _| options.parallel != Parallel::All,
             "it limits named partitions only if the option parallel is all",
@@ -192,10 +192,10 @@ queue_options! {
 
     /// [How many deliveries](options.md#rate-limit) a group gets in any `ratePeriodSeconds`, retries included. 0 means no
     /// limit.
-    "rateLimit" => rate_limit: i32 = 0, NOT_NEGATIVE, Limits;
+    "rateLimit" => rate_limit: i32 = 0, NOT_NEGATIVE, Limits, for_groups: true;
 
     /// The period of `rateLimit`.
-    "ratePeriodSeconds" => rate_period_seconds: i32 = 1, POSITIVE, Limits,
+    "ratePeriodSeconds" => rate_period_seconds: i32 = 1, POSITIVE, Limits, for_groups: true,
         effect: Effect::Unless(|options, _| options.rate_limit == 0, "rateLimit is 0, so there is no limit");
 
     /// In which partitions [pushes commit together](options.md#overlapping-pushes) instead of one after the other. Their

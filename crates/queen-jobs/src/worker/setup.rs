@@ -21,8 +21,7 @@ pub(super) struct Queue {
 /// a `maxDeliveries` that is too low for its attempts.
 ///
 /// # Errors
-/// Returns an error if the worker is configured wrongly, if the login lacks the role `queen_admin`, or if an
-/// administrator has made a queue ordered and the worker is not [`Worker::ordered`].
+/// Returns an error if the worker is configured wrongly, or if the login lacks the role `queen_admin`.
 pub async fn declare(database: impl Into<Database>, worker: &Worker) -> Result<(), Error> {
     worker.check()?;
     declare_on(&*database.into().0, worker, &worker.rates).await.map(drop)

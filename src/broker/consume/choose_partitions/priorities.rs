@@ -35,7 +35,7 @@ impl Search<'_> {
             return if is_wanted { self.follow_hints(queue, group, &mut PassedOver::default()) } else { Ok(()) };
         };
         // Room that an acknowledgment makes during this pop is left to the next, which begins with the urgent messages.
-        let shared = queue.options.concurrency_limits().shared;
+        let shared = group.options(queue).concurrency_limits().shared;
         let _turn = (shared > 0 && !self.request.auto_ack).then(|| {
             let turn = Guard::exclusive(Resource::Concurrency(group.gid), IfLocked::Wait);
             self.request.parallel_room = self.request.room(self.tables, group.gid, None, shared).unwrap_or(0);

@@ -81,7 +81,7 @@ impl ClaimRequest {
         let (gid, pid) = consumer.ids();
         let id = *self.lease_id.get_or_insert_with(|| {
             // Only a message that was alone can become poison, so one that is alone in its last delivery stays so.
-            if !has_company && consumer.queue.options.is_last_delivery(attempt) {
+            if !has_company && consumer.options().is_last_delivery(attempt) {
                 self.budget.close();
             }
             let is_shared = has_company || (self.batch > 1 && !self.budget.is_closed());

@@ -30,7 +30,7 @@ pub(super) fn claim(
     if cursor.retries > 0 && segment::trimmed(tables, cursor.pid) >= cursor.failing_offset(group.conflation) {
         cursor.forget_failures();
     }
-    if let Some(expired) = cursor.lease.as_ref().filter(|_| consumer.queue.options.max_deliveries > 0) {
+    if let Some(expired) = cursor.lease.as_ref().filter(|_| consumer.options().max_deliveries > 0) {
         let untried = if is_shared_lease(expired.id) { cursor.committed } else { expired.batch_end } + 1;
         cursor.deliveries.suspect(untried, expired.batch_end);
     }
@@ -110,7 +110,7 @@ fn lease(
             // This moves the cursor past messages that retention has deleted.
             cursor.committed = found.leased_after;
             // One failure returns the whole batch, which must not die with it.
-            if consumer.queue.options.is_last_delivery(attempt) && has_company {
+            if consumer.options().is_last_delivery(attempt) && has_company {
                 cursor.deliveries.suspect(found.first, found.last);
             }
             last_lease::record(lease.id, LeasedFrom::OneOrdered { gid: cursor.gid, pid: cursor.pid });

@@ -169,7 +169,7 @@ impl Pop<'_, '_> {
             // After a lease has expired, its messages come one at a time, because one may have crashed the consumer.
             let has_expired = delivery.lease.is_some();
             let has_others = !self.batches.is_empty()
-                || (self.request.lease_id.is_some() && self.consumer.queue.options.max_deliveries > 0);
+                || (self.request.lease_id.is_some() && self.consumer.options().max_deliveries > 0);
             let must_wait =
                 self.is_complete() || (has_expired && has_others) || !split::is_return_seen(&delivery, caller);
             if must_wait || delivery::lock(tables, &delivery, IfLocked::Skip) != Lock::Held {

@@ -246,8 +246,7 @@ impl<'a> Reader<'a> {
             found.narrow(found.first, offset - 1);
         }
         // One message of an expired lease may have crashed its consumer, so each comes alone.
-        if self.consumer.queue.options.max_deliveries > 0 && range.counts.is_suspect(found.first) && !budget.is_unleased
-        {
+        if self.consumer.options().max_deliveries > 0 && range.counts.is_suspect(found.first) && !budget.is_unleased {
             if budget.has_messages {
                 return Ok(Deliverable::Later(self.now));
             }

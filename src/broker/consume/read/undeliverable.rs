@@ -41,7 +41,7 @@ impl Reader<'_> {
     /// A group that gets only the newest message (conflation) skips the older ones even if the newest is undeliverable.
     pub(super) fn file_undeliverable(&mut self, range: &mut Range<'_>, found: &mut Messages) -> Result<Next> {
         // No message has been delivered more often than the first.
-        let options = &self.consumer.queue.options;
+        let options = self.consumer.options();
         if !options.deadlines && self.cause(range, found.first, None).is_none() {
             return Ok(Next::Deliver);
         }
@@ -77,7 +77,7 @@ impl Reader<'_> {
     }
 
     fn cause(&self, range: &Range<'_>, offset: i64, headers: Option<&[u8]>) -> Option<Cause> {
-        let options = &self.consumer.queue.options;
+        let options = self.consumer.options();
         if options.deadlines
             // Ignore an invalid deadline, which can exist if the message was pushed while the queue's option
             // `deadlines` was off.

@@ -3,8 +3,10 @@
 mod settings;
 mod setup;
 
-use crate::options::{Parallel, QueueOptions};
+use crate::options::OPTION_NAMES;
+use crate::options::{GroupOptions, Parallel, QueueOptions};
 use serde::Serialize;
+use serde_json::json;
 pub use settings::Settings;
 use setup::SetUpAs;
 pub use setup::Setup;
@@ -35,8 +37,6 @@ pub enum Mode {
     Parallel,
     /// Each job needs a lease of its own, because completing one also completes those before it.
     Ordered,
-    /// The worker must not start.
-    Refused,
 }
 
 /// What a worker learns from declaring a queue.
@@ -44,8 +44,11 @@ pub enum Mode {
 pub struct Answer {
     /// How it takes the jobs.
     pub mode: Mode,
-    /// Texts for its log.
+    /// Warnings for its log.
     pub notes: Vec<String>,
+    /// What it has changed in a queue that existed, also for its log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<String>,
 }
 
 /// A queue as a worker finds it, and leaves it.
@@ -57,70 +60,98 @@ pub struct JobQueue<'a> {
     pub options: QueueOptions,
     /// Who has set them.
     pub setup: Setup,
-    /// A group other than the worker's that reads the queue, or waits for it.
+    /// Another group that reads the queue or waits for it, and takes its order from the queue.
     pub other_group: Option<&'a str>,
+    /// Whether there is any other group.
+    pub is_shared: bool,
+    /// The own options of the worker's group.
+    pub group: GroupOptions,
 }
 
 impl JobQueue<'_> {
-    /// Changes the options as a worker with these settings needs them.
-    pub fn declare(&mut self, settings: &Settings) -> Answer {
-        let (name, is_ordered) = (self.name, self.options.parallel != Parallel::All);
-        // An administrator who has chosen a limit has set the queue up by hand.
-        let is_new = self.setup.set_up_as.is_none() && self.options.max_deliveries == 0;
-        let advice = format!(r#"SELECT queen.configure('{}', '{{"parallel": "all"}}')"#, name.replace('\'', "''"));
-        let mut answer = Answer { mode: Mode::Ordered, notes: Vec::new() };
-        match self.other_group.filter(|_| is_ordered) {
-            Some(other) if self.setup.set_up_as.is_none() => {
-                answer.notes.push(format!(
-                    "the group `{other}` reads the queue `{name}` in order, so the worker changes none of its options, \
-                     and keeps the order too"
-                ));
-                return answer;
-            }
-            _ if settings.ordered && is_ordered => {}
-            _ if settings.ordered => answer.notes.push(format!(
-                "the queue `{name}` has the option parallel = all, so the jobs of a partition may run in any order; \
-                 for order, use a new queue, or drop its groups and set parallel to default"
-            )),
-            Some(other) => answer
-                .notes
-                .push(format!("the group `{other}` reads the queue `{name}` in order, so the worker keeps the order too")),
-            None if is_new || !is_ordered => answer.mode = Mode::Parallel,
-            None if self.setup.set_up_as == Some(SetUpAs::Ordered) => answer.notes.push(format!(
-                "an ordered worker has set up the queue `{name}`, so this one keeps the order too; to end it, run: {advice}"
-            )),
-            None => {
-                let problem = format!("the queue `{name}` keeps the order of its jobs; run: {advice}");
-                return Answer { mode: Mode::Refused, notes: vec![problem] };
-            }
+    /// Changes the options as a worker with these settings needs them. `least_parallel` returns the lowest value of
+    /// `parallel` that its group can still get.
+    pub fn declare(&mut self, settings: &Settings, least_parallel: impl FnOnce() -> Parallel) -> Answer {
+        let (mut notes, known_conflicts) = (Vec::new(), self.options.conflicts("{}"));
+        let is_guest =
+            self.other_group.is_some() && self.options.parallel != Parallel::All && self.setup.set_up_as.is_none();
+        if is_guest || self.group.declared("maxDeliveries").is_some() {
+            self.setup.protect(&mut self.group, settings.attempts);
         }
-        let known_conflicts = self.options.conflicts("{}");
-        if is_new {
-            self.set_up(settings);
+        if !is_guest {
+            // An administrator who has chosen a limit has set the queue up by hand.
+            if self.setup.set_up_as.is_none() && self.options.max_deliveries == 0 {
+                self.set_up(settings);
+            }
+            notes.extend(self.raise_limit(settings.attempts));
         }
-        answer.notes.extend(self.raise_limit(settings.attempts));
-        answer.notes.extend(settings.set_keep_seconds.and_then(|seconds| self.keep_finished(seconds)));
+        let is_parallel = |queue: &Self| queue.group.over(&queue.options).parallel == Parallel::All;
+        if settings.ordered && is_parallel(self) && least_parallel() != Parallel::All {
+            self.group.declare("parallel", Parallel::Default);
+        }
+        match (settings.ordered, is_parallel(self)) {
+            (true, true) => notes.push(format!(
+                "the group reads the queue `{}` with parallel = all, so the jobs of a partition may run in any order; for \
+                 order, use a new group",
+                self.name
+            )),
+            (true, false) if !is_guest => {}
+            (_, false) => notes.push(self.cause_of_order()),
+            (false, true) => {}
+        }
+        notes.extend(settings.set_keep_seconds.and_then(|seconds| self.keep_finished(seconds)));
         if let Some(target) = &settings.dead_letter_to {
             self.options.dead_letter_to.clone_from(target);
         }
-        answer
-            .notes
-            .extend(self.options.conflicts("{}").into_iter().filter(|conflict| !known_conflicts.contains(conflict)));
-        answer
+        notes.extend(self.options.conflicts("{}").into_iter().filter(|conflict| !known_conflicts.contains(conflict)));
+        let mode = if is_parallel(self) && !settings.ordered { Mode::Parallel } else { Mode::Ordered };
+        Answer { mode, notes, changes: None }
+    }
+
+    /// Names the options that differ from these earlier ones.
+    pub fn changes_since(&self, earlier: &QueueOptions) -> Option<String> {
+        let (old, new) = (json!(earlier), json!(self.options));
+        let changed = OPTION_NAMES.iter().filter(|name| old[name] != new[name]);
+        let list: Vec<_> = changed.map(|name| format!("{name} from {} to {}", old[name], new[name])).collect();
+        (!list.is_empty())
+            .then(|| format!("the worker has changed options of the queue `{}`: {}", self.name, list.join(", ")))
+    }
+
+    fn cause_of_order(&self) -> String {
+        let name = self.name;
+        let advice = format!(r#"SELECT queen.configure('{}', '{{"parallel": "all"}}')"#, name.replace('\'', "''"));
+        match self.other_group {
+            _ if self.group.has("parallel") => format!(
+                "the group has an order of its own in the queue `{name}`, which the worker keeps; queen.configure_group ends it"
+            ),
+            Some(other) => {
+                format!("the group `{other}` reads the queue `{name}` in order, so the worker keeps the order too")
+            }
+            None if self.setup.set_up_as == Some(SetUpAs::Ordered) => format!(
+                "an ordered worker has set up the queue `{name}`, so this one keeps the order too; to end it, run: {advice}"
+            ),
+            None => format!(
+                "the queue `{name}` keeps the order of its jobs, and so does the worker; to end it, run: {advice}"
+            ),
+        }
     }
 
     fn set_up(&mut self, settings: &Settings) {
         let options = &mut self.options;
         self.setup.set_up_as = Some(if settings.ordered { SetUpAs::Ordered } else { SetUpAs::Parallel });
-        if !settings.ordered {
+        if !settings.ordered && !self.setup.wants_order {
             options.parallel = Parallel::All;
         }
-        options.deadlines = true;
-        if settings.copies && options.dead_letter_to.is_empty() {
+        options.deadlines |= !self.setup.wants_no_deadlines;
+        if settings.copies && !self.setup.wants_no_copies && options.dead_letter_to.is_empty() {
             ".dead".clone_into(&mut options.dead_letter_to);
         }
         // Another group may rely on reading its messages again.
-        if options.retention_seconds == 0 && options.completed_retention_seconds == 0 && self.other_group.is_none() {
+        if options.retention_seconds == 0
+            && options.completed_retention_seconds == 0
+            && !self.is_shared
+            && !self.setup.wants_no_retention
+        {
             self.keep_finished(settings.keep_seconds);
         }
     }

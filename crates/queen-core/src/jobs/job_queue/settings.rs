@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settings {
     pub(super) attempts: i32,
-    pub(super) ordered: bool,
+    /// Whether the worker keeps the order of each named partition.
+    pub ordered: bool,
     pub(super) dead_letter_to: Option<String>,
     pub(super) copies: bool,
     pub(super) keep_seconds: i32,

@@ -1,9 +1,10 @@
 //! Remembers who has set the options of a queue, so that workers leave an administrator's choices alone.
 
 use super::DELIVERIES_PER_ATTEMPT;
-use crate::options::{Mode, Parallel, QueueOptions};
+use crate::options::{GroupOptions, Mode, Parallel, QueueOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::ops::Not;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -20,12 +21,29 @@ pub struct Setup {
     pub(super) set_up_as: Option<SetUpAs>,
     /// Whether an administrator has chosen `maxDeliveries`.
     pub(super) has_own_limit: bool,
+    /// What somebody has chosen, before the first worker, against that worker's defaults.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) wants_order: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) wants_no_deadlines: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) wants_no_copies: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) wants_no_retention: bool,
 }
 
 impl Setup {
     /// Returns whether a worker has set the queue up.
     pub fn is_by_worker(self) -> bool {
         self.set_up_as.is_some()
+    }
+
+    /// Gives a group the limit of deliveries and the deadlines that a worker needs, unless an administrator has decided them.
+    pub(crate) fn protect(self, group: &mut GroupOptions, attempts: i32) {
+        let earlier = group.declared("maxDeliveries").and_then(Value::as_i64).unwrap_or(0);
+        let limit = earlier.max(attempts.saturating_mul(DELIVERIES_PER_ATTEMPT).into());
+        group.declare("maxDeliveries", (!self.has_own_limit).then_some(limit));
+        group.declare("deadlines", (!self.wants_no_deadlines).then_some(true));
     }
 
     /// Reads the setup from the stored text of `options`.
@@ -51,13 +69,26 @@ impl Setup {
         Self {
             set_up_as: is_set_up.then_some(SetUpAs::Parallel),
             has_own_limit: limit > 0 && !(is_set_up && limit % DELIVERIES_PER_ATTEMPT == 0),
+            ..Self::default()
         }
     }
 
     /// Returns the setup after `configure` has changed the options from `before` to `after`.
     pub fn after_configure(self, changes: &str, mode: Mode, before: &QueueOptions, after: &QueueOptions) -> Self {
-        let setup = if mode == Mode::Replace { Self::default() } else { self };
+        let mut setup =
+            if mode == Mode::Replace { Self { wants_order: self.wants_order, ..Self::default() } } else { self };
         let changes: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
+        for (wish, name, is_against) in [
+            (&mut setup.wants_order, "parallel", after.parallel != Parallel::All),
+            (&mut setup.wants_no_deadlines, "deadlines", !after.deadlines),
+            (&mut setup.wants_no_copies, "deadLetterTo", after.dead_letter_to.is_empty()),
+        ] {
+            *wish = changes.get(name).map_or(*wish, |value| is_against && !value.is_null());
+        }
+        if let Some(value) = changes.get("retentionEnabled").or(changes.get("completedRetentionSeconds")) {
+            setup.wants_no_retention =
+                !value.is_null() && !(after.retention_enabled && after.completed_retention_seconds > 0);
+        }
         let Some(limit) = changes.get("maxDeliveries") else { return setup };
         // The libraries of 0.1.0 set exactly these four options, and only in a queue without a limit.
         let has_their_keys = changes.len() == 4

@@ -1,0 +1,92 @@
+//! The options in which a group differs from its queue.
+
+use super::table::DECLARATIONS;
+use super::{Mode, QueueOptions};
+use crate::error::{Error, ErrorKind};
+use crate::names::{MAX_SHOWN_CHARS, cut};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+/// Values by the names of the queue options. An administrator's value wins over a worker's, and that over the queue's.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupOptions {
+    declared: Map<String, Value>,
+    chosen: Map<String, Value>,
+}
+
+fn names() -> impl Iterator<Item = &'static str> {
+    DECLARATIONS.iter().filter(|option| option.for_groups).map(|option| option.name)
+}
+
+impl GroupOptions {
+    /// Reads the result of [`Self::to_stored`].
+    pub fn from_stored(json: &str) -> Option<Self> {
+        serde_json::from_str(json).ok()
+    }
+
+    /// Returns `None` if the group differs in nothing.
+    pub fn to_stored(&self) -> Option<String> {
+        (*self != Self::default()).then(|| json!(self).to_string())
+    }
+
+    /// Returns the options that apply to the group.
+    pub fn over(&self, queue: &QueueOptions) -> QueueOptions {
+        let mut options = queue.clone();
+        for (name, value) in self.declared.iter().chain(&self.chosen) {
+            // The value was checked before it was stored.
+            _ = options.set(name, value, queue);
+        }
+        options
+    }
+
+    /// Returns the value that applies, for each option that a group can have.
+    pub fn describe(&self, queue: &QueueOptions) -> Value {
+        let all = json!(self.over(queue));
+        names().map(|name| (name, all[name].clone())).collect()
+    }
+
+    /// Returns whether the group has a value of its own.
+    pub fn has(&self, name: &str) -> bool {
+        self.declared.contains_key(name) || self.chosen.contains_key(name)
+    }
+
+    /// Applies an administrator's JSON object, in which null takes an earlier choice back.
+    pub fn choose(&mut self, changes: &str) -> Result<(), Error> {
+        let checked = json!(QueueOptions::configured_default().merge(changes, Mode::Merge)?);
+        for (name, value) in serde_json::from_str::<Map<String, Value>>(changes).unwrap_or_default() {
+            if !names().any(|known| known == name) {
+                let (name, known) = (cut(&name, MAX_SHOWN_CHARS), names().collect::<Vec<_>>().join(", "));
+                let message = format!("option {name} belongs to the whole queue; a group can have {known}");
+                return Err(Error::new(ErrorKind::UnknownOption, message));
+            }
+            put(&mut self.chosen, &name, if value.is_null() { value } else { checked[&name].clone() });
+        }
+        Ok(())
+    }
+
+    /// Sets a worker's value, or removes it if it is null.
+    pub(crate) fn declare(&mut self, name: &str, value: impl Serialize) {
+        put(&mut self.declared, name, json!(value));
+    }
+
+    pub(crate) fn declared(&self, name: &str) -> Option<&Value> {
+        self.declared.get(name)
+    }
+
+    /// Returns a note for each value of a worker that an administrator's overrules.
+    pub(crate) fn overruled(&self) -> impl Iterator<Item = String> {
+        self.declared.iter().filter_map(|(name, value)| {
+            let chosen = self.chosen.get(name).filter(|chosen| *chosen != value)?;
+            Some(format!("an administrator has set {name} of the group to {chosen}, which holds instead of {value}"))
+        })
+    }
+}
+
+fn put(values: &mut Map<String, Value>, name: &str, value: Value) {
+    if value.is_null() {
+        values.remove(name)
+    } else {
+        values.insert(name.to_owned(), value)
+    };
+}

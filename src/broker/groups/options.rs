@@ -1,0 +1,87 @@
+//! Changes the options in which a group differs from its queue.
+
+use crate::broker::groups::subscribe;
+use crate::broker::position::parallel::least_option;
+use crate::broker::storage::delivery_hints;
+use crate::error::{ErrorKind, Result, error};
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::tables::queue::{self, Queue};
+use crate::tables::subscription::{self, Start, Subscription};
+use crate::tables::{dlq_event, rate_window};
+use queen_core::names;
+use queen_core::options::{GroupOptions, Interface, QueueOptions};
+use serde_json::{Map, Value, json};
+
+/// Returns a queue and its group, and keeps others from changing the options of either. Creates what is missing.
+pub fn lock(tables: &Tables, tenant: u128, queue: &str, group: &str, start: Start) -> Result<(Queue, Subscription)> {
+    queue::lock_name(tables, tenant, queue);
+    let queue = queue::find_or_create(tables, tenant, queue, Interface::Sql)?;
+    let group = subscribe::for_options(tables, &queue, group, start);
+    Ok((queue, group))
+}
+
+/// Takes the locks of [`lock`] for a pop, which never waits. Creates nothing.
+pub fn try_lock(tables: &Tables, tenant: u128, queue: &str, group: &str) -> Result<bool> {
+    Ok(queue::try_lock_name(tables, tenant, queue)
+        && queue::find(tables, tenant, queue)?.is_none_or(|queue| subscription::try_lock_group(queue.qid, group)))
+}
+
+/// Applies an administrator's changes to a [locked](lock) group.
+pub fn configure(tables: &Tables, queue: &Queue, group: &Subscription, changes: &str) -> Result<GroupOptions> {
+    let mut own = group.own_options();
+    own.choose(changes)?;
+    let parallel = own.over(&queue.options).parallel;
+    if parallel < group.options(queue).parallel && parallel < least_option(tables, group) {
+        let message = "option parallel cannot be reduced: the group has already received messages of those partitions in any order";
+        return Err(error(ErrorKind::InvalidOption, message).with_hint("Configure a new group before its first pop."));
+    }
+    if own != group.own_options() {
+        let detail = json!({"consumerGroup": group.name, "groupOptions": own.describe(&queue.options)});
+        dlq_event::note("subscription_changed", None, Some(&queue.name), &detail);
+    }
+    store(tables, queue, group, &own);
+    Ok(own)
+}
+
+/// Stores the options of a [locked](lock) group. Before it reduces `parallel`, the caller has asked [`least_option`].
+pub fn store(tables: &Tables, queue: &Queue, group: &Subscription, own: &GroupOptions) {
+    if *own != group.own_options() {
+        subscription::set_options(tables, group.gid, own);
+        announce(tables, group, &group.options(queue), &own.over(&queue.options));
+    }
+}
+
+/// Wakes waiting consumers, and makes pops check all partitions, if the new options may make messages available sooner.
+pub fn announce(tables: &Tables, group: &Subscription, old: &QueueOptions, new: &QueueOptions) {
+    if new.rate_limit == 0 && old.rate_limit > 0 {
+        rate_window::remove(tables, group.gid);
+    }
+    // Once a partition may be consumed in parallel, consumers no longer have to wait for the retry of a failed message.
+    let is_faster = new.hold_seconds() < old.hold_seconds() || new.parallel > old.parallel;
+    let (old_limit, new_limit) = (old.concurrency_limits(), new.concurrency_limits());
+    // Pops have hidden the partitions that were at the old limit.
+    if is_faster
+        || (old_limit.partition > 0
+            && (new_limit.partition, new_limit.shared) != (old_limit.partition, old_limit.shared))
+    {
+        delivery_hints::sweep(tables, group);
+    }
+    if is_faster || new_limit != old_limit || new.rate() != old.rate() || new.parallel != old.parallel {
+        transaction::wake_consumers(group.qid);
+    }
+}
+
+/// Tells an administrator which of the queue's `changes` do not reach all groups.
+pub fn name_exempt_groups(tables: &Tables, queue: &Queue, changes: &str) {
+    let groups = subscription::of_queue(tables, queue.qid);
+    for option in serde_json::from_str::<Map<String, Value>>(changes).unwrap_or_default().keys() {
+        let mut exempt = groups.iter().filter(|group| group.has_own(option));
+        if let Some(first) = exempt.next() {
+            let (name, count) = (names::cut(&first.name, 64), 1 + exempt.count());
+            pgrx::notice!(
+                "{count} group(s) keep their own value of {option}, such as \"{name}\"; queen.configure_group changes it"
+            );
+        }
+    }
+}
