@@ -20,7 +20,7 @@ SELECT f.name, r.kind, r.shards, r.detail
      'ack message message_groups message_life read record_reveal record_trace traces dlq_delete'),
     ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_lease nack release renew_lease renew_lease_json'),
     ('one', 'queen_shards.of_dead_letters(ARRAY[{dlq_id}])', NULL, 'dlq_move_v1 dlq_delete_row dlq_repair dlq_record_json'),
-    ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_plan dlq_discard dlq_effect dlq_selected'),
+    ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_plan dlq_plan_for dlq_discard dlq_effect dlq_selected'),
     ('one', 'queen_shards.of_selection(NULL, coalesce({filter}, ''{}''))', NULL, 'list_jobs count_jobs cancel_jobs run_jobs_now'),
     ('one', 'queen_shards.of_dead_letters({ids})', NULL, 'dlq_record_reveal'),
     ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_request_discard'),

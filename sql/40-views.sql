@@ -101,7 +101,11 @@ SELECT g.qid,
        CASE WHEN g.expires_at > clock.now THEN g.lease_id ELSE d.lease_id END AS lease_id,
        CASE WHEN g.expires_at > clock.now THEN g.expires_at ELSE d.expires_at END AS lease_expires_at,
        g.last_offset - CASE WHEN g.expires_at > clock.now THEN greatest(x.settled, g.batch_end) ELSE x.settled END
-           + coalesce(d.waiting, 0) AS pending,
+           + coalesce(d.waiting, 0)
+           - CASE WHEN EXISTS (SELECT FROM queen.group_replay) THEN
+                 (SELECT count(*) FROM queen.group_replay r
+                   WHERE r.qid = g.qid AND r.pid = g.pid AND r.at_offset > x.settled AND r.consumer_group <> g.consumer_group)
+             ELSE 0 END AS pending,
        CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
            + coalesce(d.leased, 0) AS processing,
        coalesce(g.retries, 0) AS retries,
@@ -335,7 +339,7 @@ SELECT q.name         AS queue,
                      WHERE s.pid = w.pid AND s.base <= w.settled + 1 ORDER BY s.base DESC LIMIT 1),
                    (SELECT s.created_at FROM queen.segment s
                      WHERE s.pid = w.pid AND s.base > w.settled + 1 ORDER BY s.base LIMIT 1)) AS created_at
-                WHERE w.settled < w.last_offset) f) o ON true
+                WHERE w.settled < w.last_offset AND w.pending + w.processing > 0) f) o ON true
  WHERE q.tenant = (SELECT queen.current_tenant());
 COMMENT ON VIEW queen.group_partitions IS 'Position of each consumer group of the current tenant in each partition that it reads.';
 COMMENT ON COLUMN queen.group_partitions.queue IS 'Queue name.';

@@ -24,7 +24,7 @@ impl<'a> DestinationArguments<'a> {
     /// Returns the destination for a dead letter. Drops the outer spaces of a name, unless a queue or partition has them.
     fn check(&self, dlq_id: u128) -> Result<Destination<'a>> {
         let queue = self.to_queue.map(meant_queue).transpose()?;
-        let mut to = Destination { queue, partition: self.to_partition.map(str::trim) };
+        let mut to = Destination { queue, partition: self.to_partition.map(str::trim), group_queues: None };
         to.check()?;
         let (tables, tenant) = (Tables::default(), settings::tenant()?);
         if let Some(name) = self.to_partition.filter(|name| name.trim() != *name)

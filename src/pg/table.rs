@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 27],
+    slots: [OnceCell<RefCell<Table>>; 28],
 }
 
 macro_rules! tables {
@@ -446,5 +446,6 @@ impl Tables {
         24 duplicate_commit;
         25 stored_time;
         26 missed_count;
+        27 group_replay;
     }
 }

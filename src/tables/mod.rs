@@ -20,6 +20,7 @@ pub mod flow;
 pub mod group_activity;
 pub mod group_offsets;
 pub mod group_options;
+pub mod group_replay;
 pub mod hold;
 pub mod job_value;
 pub mod lease_count;

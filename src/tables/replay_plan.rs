@@ -4,6 +4,7 @@
 use crate::pg::spi::{self, read_id, read_time, time, uuid};
 use pgrx::datum::{DatumWithOid, JsonB, TimestampWithTimeZone};
 use pgrx::spi::SpiHeapTupleData;
+use queen_core::options::ReplayTo;
 use queen_core::replay::replay_plan::{Contents, Pace, Plan, State};
 use serde_json::Value;
 
@@ -22,6 +23,7 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
         tenant: read_id(&row["tenant"])?.unwrap_or_default(),
         to_queue: row["to_queue"].value()?,
         to_partition: row["to_partition"].value()?,
+        group_queues: row["group_queues"].value()?.unwrap_or_default(),
         // If a newer version of queen has given a replay plan a state that this version does not know, treat the plan
         // as expired, which keeps it from replaying anything.
         state: serde_json::from_value(state.into()).unwrap_or(State::Expired),
@@ -44,7 +46,10 @@ fn read(row: &SpiHeapTupleData<'_>) -> spi::Result<Plan> {
 }
 
 fn select(rest: &str, args: &[DatumWithOid<'_>]) -> Vec<Plan> {
-    let statement = format!("SELECT p.*, p.rate::float8 AS messages_per_second FROM queen.replay_plan p WHERE {rest}");
+    let statement = format!(
+        "SELECT p.*, p.rate::float8 AS messages_per_second, queen.replay_group_queues(p.sources) AS group_queues \
+           FROM queen.replay_plan p WHERE {rest}"
+    );
     spi::query("locking replay plans", &statement, args, read)
 }
 
@@ -76,22 +81,35 @@ pub fn next_at(tenant: Option<u128>) -> Option<i64> {
 
 /// Returns the id of an approved plan to replay this dead letter into the given queue and partition, or `None` if there
 /// is no such plan. If the replay corrects the payload, `repair_hash` is the hash of the new payload. A plan that is
-/// paused, or waits after its canary, approves nothing.
+/// paused, or waits after its canary, approves nothing. Also returns who gets the replay by that plan, which must be
+/// `replay_to` if that is given.
 pub fn find_approval(
     dlq_id: u128,
     to_queue: Option<&str>,
     to_partition: Option<&str>,
     repair_hash: Option<&str>,
-) -> Option<u128> {
-    let statement = "SELECT p.plan_id FROM queen.dead_letter_record r JOIN queen.replay_item i ON i.dlq_id = r.id \
+    replay_to: Option<ReplayTo>,
+) -> Option<(u128, ReplayTo)> {
+    let statement = "SELECT p.plan_id, g.is_only FROM queen.dead_letter_record r JOIN queen.replay_item i ON i.dlq_id = r.id \
            JOIN queen.replay_plan p ON p.plan_id = i.plan_id \
+          CROSS JOIN LATERAL (SELECT r.queue = ANY (queen.replay_group_queues(p.sources)) IS TRUE) g (is_only) \
           WHERE r.id = $1 AND r.status = 'approved' AND p.approved_at IS NOT NULL AND p.expires_at > clock_timestamp() \
             AND p.state IN ('approved', 'running') \
             AND coalesce(p.to_queue, r.queue) = coalesce($2, r.queue) \
             AND coalesce(p.to_partition, r.partition) = coalesce($3, r.partition) \
-            AND p.repair_hash IS NOT DISTINCT FROM $4 ORDER BY p.planned_at LIMIT 1";
-    let args = [uuid(dlq_id).into(), to_queue.into(), to_partition.into(), repair_hash.into()];
-    spi::query("reading an approval", statement, &args, |row| read_id(&row[1])).pop()?
+            AND p.repair_hash IS NOT DISTINCT FROM $4 AND (g.is_only = $5) IS NOT FALSE ORDER BY p.planned_at LIMIT 1";
+    let args = [
+        uuid(dlq_id).into(),
+        to_queue.into(),
+        to_partition.into(),
+        repair_hash.into(),
+        replay_to.map(|to| to == ReplayTo::Group).into(),
+    ];
+    spi::query("reading an approval", statement, &args, |row| {
+        let approved = if row[2].value()? == Some(true) { ReplayTo::Group } else { ReplayTo::All };
+        Ok(read_id(&row[1])?.map(|id| (id, approved)))
+    })
+    .pop()?
 }
 
 /// Returns how many dead letters a replay plan has, whether it needs an approval, and whether it is unchanged since it

@@ -181,6 +181,8 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("begin_background_work", "", &nobody),
         call("background_problems", "", &nobody),
         call("needed_keys", "", &nobody),
+        call("replay_group_queues", "NULL", &nobody),
+        call("replay_audience", "NULL", &nobody),
         call("keys_of", "'1', false", &nobody),
         call("recorded_filter", "'{}', '{}'", &nobody),
         call("finish_restore", "", &nobody),

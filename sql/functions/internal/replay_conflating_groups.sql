@@ -17,7 +17,9 @@ CREATE FUNCTION queen.replay_conflating_groups(of_tenant uuid, sources jsonb, to
                jsonb_agg(jsonb_build_object('queue', c.queue, 'consumerGroup', c.name) ORDER BY c.n) FILTER (WHERE c.n <= 20), '[]'))
       FROM (SELECT q.name AS queue, s.name, row_number() OVER (ORDER BY q.name, s.name) AS n
               FROM queen.queue q JOIN queen.subscription s ON s.qid = q.qid AND s.conflation
-             WHERE q.tenant = $1 AND q.name IN (SELECT coalesce($3, f.queue) FROM jsonb_to_recordset($2) f (queue text))) c
+             WHERE q.tenant = $1 AND EXISTS (
+                   SELECT FROM jsonb_to_recordset($2) f (queue text, "consumerGroup" text, "replayTo" text)
+                    WHERE coalesce($3, f.queue) = q.name AND (f."replayTo" IS NULL OR f."consumerGroup" = s.name))) c
 $$;
 
 REVOKE ALL ON FUNCTION queen.replay_conflating_groups(uuid, jsonb, text) FROM PUBLIC;

@@ -16,7 +16,8 @@ CREATE FUNCTION queen.replay_other_groups(of_tenant uuid, sources jsonb, to_queu
     WITH other AS (
         SELECT q.name AS queue, s.name, row_number() OVER (ORDER BY q.name, s.name) AS n
           FROM (SELECT coalesce($3, f.queue) AS queue, array_agg(DISTINCT f."consumerGroup") AS failed
-                  FROM jsonb_to_recordset($2) f (queue text, "consumerGroup" text) GROUP BY 1) d
+                  FROM jsonb_to_recordset($2) f (queue text, "consumerGroup" text, "replayTo" text)
+                 WHERE f."replayTo" IS NULL GROUP BY 1) d
           JOIN queen.queue q ON q.tenant = $1 AND q.name = d.queue
           JOIN queen.subscription s ON s.qid = q.qid AND s.name <> ANY (d.failed))
     SELECT jsonb_build_object('count', count(*), 'sample', coalesce(

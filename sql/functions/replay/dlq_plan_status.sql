@@ -14,7 +14,7 @@
 --         "rate", "canary", "autoWiden", "needsApproval", "reason", "remediation", "selection", "toQueue",
 --         "toPartition", "maxRecords", "digest", "repairHash", "plannedBy", "plannedAt", "approvedBy", "approvedAt",
 --         "approvalNote", "startedBy", "startedAt", "endedAt", "expiresAt", "errors", "pausedGroups",
---         "otherGroups"}.
+--         "otherGroups", "replayTo", "failedGroups"}.
 --         - planned: always the sum of moved, duplicate, failed, gone, refused and remaining.
 --         - gone: a person or another plan has already handled the dead letter.
 --         - duplicate: the destination has a message with the transaction id `dlq:<id>`. Check that it came from a
@@ -72,7 +72,8 @@ BEGIN
         'approvalNote', p.approval_note, 'startedBy', p.started_by, 'startedAt', p.started_at, 'endedAt', p.ended_at,
         'expiresAt', p.expires_at, 'errors', coalesce(errors, '[]'),
         'pausedGroups', coalesce(paused, '[]'),
-        'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END);
+        'otherGroups', CASE WHEN p.ended_at IS NULL THEN queen.replay_other_groups(p.tenant, p.sources, p.to_queue) END)
+        || queen.replay_audience(p.sources);
 END
 $$;
 

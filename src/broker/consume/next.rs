@@ -7,6 +7,7 @@ use crate::broker::settle::lease;
 use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::pg::{clock, procedure, waiters};
+use crate::tables::group_replay;
 use crate::tables::queue::Queue;
 use crate::tables::subscription;
 use crate::tables::subscription::Start;
@@ -99,6 +100,7 @@ impl Next {
             || limits.group > 0
             || limits.partition > 0
             || queue.options.rate_limit > 0
+            || group_replay::may_be_in(tables, queue.qid)
             || subscription::may_have_options(tables, first.gid);
         if delivered >= i64::from(self.batch) || may_be_cut_short {
             // The queue may have more messages, and pushes wake nobody else while one consumer gathers.

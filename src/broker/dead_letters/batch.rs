@@ -25,7 +25,7 @@ pub fn replay_next(plan: &Plan, count: i32) -> Result<Vec<Outcome>> {
     let records = dead_letter::lock_all(plan.tenant, &ids);
     let record = |id| records.binary_search_by_key(id, |record| record.id).ok().map(|at| &records[at]);
     let mut letters: Vec<Letter<'_>> = (plan.handled..).zip(ids.iter().map(record)).collect();
-    let to = Destination { queue: plan.to_queue.as_deref(), partition: plan.to_partition.as_deref() };
+    let to = Destination::of(plan);
     if let Ok(outcomes) = unless_failing(|| replay_together(&letters, to))? {
         return Ok(outcomes);
     }

@@ -41,10 +41,11 @@ pub fn check_payload(payload: &str) -> Result<()> {
 pub fn repair(dlq_id: u128, payload: &str, reason: &str, to: Destination<'_>) -> Result<Value> {
     let (tenant, hash) = (settings::tenant()?, payload_hash(payload.as_bytes()));
     // To avoid deadlocks, lock the replay plan before the dead letter, like all other code that locks both.
-    let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash))
-        .and_then(|plan_id| replay_plan::lock(tenant, plan_id))
+    let mut plan = replay_plan::find_approval(dlq_id, to.queue, to.partition, Some(&hash), None)
+        .and_then(|(plan_id, _)| replay_plan::lock(tenant, plan_id))
         .filter(|plan| plan.state == State::Approved);
     plan.as_mut().map(complete).transpose()?;
+    let to = Destination { group_queues: plan.as_ref().map(|plan| &plan.group_queues[..]), ..to };
     push(dlq_id, payload, reason, to, plan.as_ref())
 }
 
@@ -70,7 +71,7 @@ pub fn send_planned(plan_id: u128) -> Result<Value> {
             .with_hint("Add that key to queen.encryption_keys.")
     })?;
     check_payload(&payload)?;
-    let to = Destination { queue: plan.to_queue.as_deref(), partition: plan.to_partition.as_deref() };
+    let to = Destination::of(&plan);
     to.check()?;
     push(dlq_id, &payload, &planned.reason, to, Some(&plan))
 }

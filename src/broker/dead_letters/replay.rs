@@ -19,9 +19,12 @@ use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::tables::dead_letter_record::Record;
-use crate::tables::{compatible_release, dead_letter, partition, planned_repair, queue, replay_plan};
-use queen_core::options::Interface;
+use crate::tables::{
+    compatible_release, dead_letter, group_replay, partition, planned_repair, queue, replay_plan, subscription,
+};
+use queen_core::options::{Interface, ReplayTo};
 use queen_core::replay::replay_headers;
+use queen_core::replay::replay_plan::Plan;
 use queen_core::secrets::redact::payload_hash;
 use queen_core::{id, names};
 use std::borrow::Cow;
@@ -32,9 +35,19 @@ use std::borrow::Cow;
 pub struct Destination<'a> {
     pub queue: Option<&'a str>,
     pub partition: Option<&'a str>,
+    /// The [queues](Plan::group_queues) that a plan has chosen, or `None` if the option `replayTo` decides.
+    pub group_queues: Option<&'a [String]>,
 }
 
-impl Destination<'_> {
+impl<'a> Destination<'a> {
+    pub fn of(plan: &'a Plan) -> Self {
+        Self {
+            queue: plan.to_queue.as_deref(),
+            partition: plan.to_partition.as_deref(),
+            group_queues: Some(&plan.group_queues),
+        }
+    }
+
     /// Validates the destination's queue name and partition name. Call this before locking the dead letter to replay.
     pub fn check(&self) -> Result<()> {
         if let Some(queue) = self.queue {
@@ -58,6 +71,8 @@ pub struct Replayed {
     pub transaction_id: String,
     pub offset: i64,
     pub hops: i32,
+    /// The only group that gets the message.
+    pub only_for: Option<String>,
 }
 
 impl Replayed {
@@ -78,7 +93,7 @@ impl Replayed {
     /// Returns the replay's details for the audit log, so that the message's origin stays known after the dead letter
     /// is deleted.
     pub fn lineage(&self, record: &Record) -> serde_json::Value {
-        serde_json::json!({
+        let mut lineage = serde_json::json!({
             "messageId": id::format(self.message_id),
             "transactionId": self.transaction_id,
             "originalMessageId": id::format(record.message_id),
@@ -89,20 +104,32 @@ impl Replayed {
             "partitionId": id::format(self.partition_id),
             "offset": self.offset,
             "hops": self.hops,
-        })
+        });
+        if self.only_for.is_some() {
+            lineage["replayTo"] = "group".into();
+        }
+        if self.partition != record.partition {
+            lineage["fromPartition"] = record.partition.as_str().into();
+        }
+        lineage
     }
 }
 
 /// Checks that the replay of a dead letter is approved, if its queue has the option `requireApproval`. The dead letter
 /// must be in an approved or running replay plan with this replay's destination and payload. Returns
-/// `ApprovalRequired` if the queue requires an approval, and this replay has none.
-fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<()> {
+/// `ApprovalRequired` if the queue requires an approval, and this replay has none. Otherwise returns who gets the replay.
+fn check_approval(tables: &Tables, record: &Record, to: Destination<'_>, repaired: Option<&str>) -> Result<ReplayTo> {
     let repair_hash = repaired.map(|payload| payload_hash(payload.as_bytes()));
     let queue = queue::find(tables, record.tenant, &record.queue)?;
-    if !queue.is_some_and(|queue| queue.options.require_approval)
-        || replay_plan::find_approval(record.id, to.queue, to.partition, repair_hash.as_deref()).is_some()
+    let planned =
+        to.group_queues.map(|queues| if queues.contains(&record.queue) { ReplayTo::Group } else { ReplayTo::All });
+    if !queue.as_ref().is_some_and(|queue| queue.options.require_approval) {
+        return Ok(planned.or(queue.map(|queue| queue.options.replay_to)).unwrap_or_default());
+    }
+    if let Some((_, approved)) =
+        replay_plan::find_approval(record.id, to.queue, to.partition, repair_hash.as_deref(), planned)
     {
-        return Ok(());
+        return Ok(approved);
     }
     if let Some(hash) = &repair_hash
         && let Some((plan_id, approved_hash)) = planned_repair::find_approved(record.id, hash)
@@ -169,10 +196,17 @@ impl Prepared {
 pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> {
     let (pushes, results): (Vec<_>, Vec<_>) =
         replays.iter_mut().filter_map(|one| Some((one.push.take()?, &mut one.replayed))).unzip();
+    let mut marks = Vec::new();
     for (pushed, replayed) in append_behind(tables, &pushes)?.into_iter().zip(results) {
         (replayed.duplicate, replayed.partition_id) = (pushed.duplicate, pushed.partition_id);
         (replayed.message_id, replayed.offset) = (pushed.message_id, pushed.offset);
+        if let Some(group) = replayed.only_for.as_deref().filter(|_| !pushed.duplicate)
+            && let Some(partition) = partition::by_id(tables, pushed.partition_id)
+        {
+            marks.push((partition.qid, partition.pid, pushed.offset, group));
+        }
     }
+    group_replay::insert(tables, &marks);
     Ok(())
 }
 
@@ -183,7 +217,15 @@ pub fn prepare(
     to: Destination<'_>,
     repaired: Option<&str>,
 ) -> Result<Option<Prepared>> {
-    check_approval(tables, record, to, repaired)?;
+    let stays = to.queue.is_none_or(|queue| queue == record.queue);
+    let only_for =
+        (check_approval(tables, record, to, repaired)? == ReplayTo::Group && stays).then(|| record.group.clone());
+    if only_for.is_some() && subscription::find(tables, record.qid, &record.group).is_none() {
+        let message =
+            format!("nobody would get the replay, because the group \"{}\" is gone", names::cut(&record.group, 64));
+        return Err(error(ErrorKind::InvalidArgument, message)
+            .with_hint("Start the group again, plan a replay to all groups, or discard the dead letter."));
+    }
     let original = replayable_payload(tables, record)?;
     let (payload, headers) = match (&original, repaired) {
         (Replayable::Payload(original), None) => (original.text.as_str(), original.headers.as_deref()),
@@ -216,6 +258,7 @@ pub fn prepare(
         transaction_id,
         offset: 0,
         hops,
+        only_for,
     };
     let there = queue::find(tables, record.tenant, queue_name)?
         .filter(|queue| compatible_release::read().deduplicates_replays(&queue.options))

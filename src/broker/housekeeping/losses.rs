@@ -29,8 +29,11 @@ impl Losses {
         };
         for reader in &readers.all {
             let Progress { upto, unsettled, .. } = reader.progress(clock::now());
+            let (start, end) = (segments[0].base, segments[segments.len() - 1].end);
+            let foreign = |(first, last): (i64, i64)| reader.foreign_replays().count(first.max(start)..=last.min(end));
             let ranges = unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]);
-            *self.unread.entry(reader.group.gid).or_default() += ranges.map(between).sum::<i64>();
+            *self.unread.entry(reader.group.gid).or_default() +=
+                ranges.map(|range| between(range) - foreign(range)).sum::<i64>();
         }
     }
 

@@ -23,7 +23,7 @@ use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets,
-    missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
+    group_replay, missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -259,6 +259,7 @@ const TIDY: [fn() -> i64; 6] = [
         merge_counters();
         missed_count::merge();
         stored_time::remove_unused();
+        group_replay::remove_unused();
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
         worker_report::remove_old();

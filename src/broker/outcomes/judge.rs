@@ -33,6 +33,9 @@ impl Judge {
     /// the caller must notice that afterwards.
     pub fn ending(&mut self, consumer: &Consumer<'_>, Place { offset, stored_at }: Place) -> Result<Ending> {
         let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
+        if consumer.foreign_replays().contains(offset) {
+            return Ok(Outcome::Skipped.into());
+        }
         if let Some(ending) = outcome::find(tables, gid, pid, offset) {
             return Ok(ending);
         }

@@ -15,6 +15,7 @@ use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::pg::{clock, turn};
 use crate::tables::cursor::{self, Cursor, LockedCursor};
+use crate::tables::group_replay::Foreign;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, BEGINNING, Subscription};
@@ -103,6 +104,11 @@ pub enum Redeliveries {
 impl<'a> Consumer<'a> {
     pub fn ids(&self) -> (i64, i64) {
         (self.group.gid, self.partition.pid)
+    }
+
+    /// Returns the partition's replays for other groups.
+    pub fn foreign_replays(&self) -> Foreign<'a> {
+        Foreign { tables: self.tables, group: self.group, pid: self.partition.pid }
     }
 
     /// Returns the options that apply to the group.

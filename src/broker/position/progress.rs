@@ -57,7 +57,10 @@ impl Consumer<'_> {
             range.last >= start
                 && !matches!(gap_at(tables, pid, range.first.max(start)), Gap::Hole(next) if next > range.last)
         };
-        unsettled.iter().find(has_messages).map_or(upto, |range| upto.min(range.first - 1))
+        unsettled
+            .iter()
+            .find(has_messages)
+            .map_or_else(|| self.foreign_replays().pass(upto, i64::MAX), |range| upto.min(range.first - 1))
     }
 
     /// Unlike [`Self::progress`], this does not read all deliveries.
@@ -66,6 +69,7 @@ impl Consumer<'_> {
         let stored = || delivery::holding(self.tables, gid, pid, offset).into_iter().collect();
         let Progress { upto, unsettled, .. } = self.progress_with(clock::now(), stored);
         match unsettled.into_iter().find(|one| one.contains(offset)) {
+            _ if self.foreign_replays().contains(offset) => State::Settled,
             Some(delivery) => State::Unsettled(delivery),
             None if offset > upto => State::Unreceived,
             None => State::Settled,
@@ -75,7 +79,7 @@ impl Consumer<'_> {
     /// Like [`Self::state_of`], but tells what the group's consumers have got. The lease of a conflating group also covers
     /// the messages that it skips, and its pause holds back all newer ones.
     pub fn delivery_state_of(&self, offset: i64) -> State {
-        if !self.group.conflation {
+        if !self.group.conflation || self.foreign_replays().contains(offset) {
             return self.state_of(offset);
         }
         let now = clock::now();
@@ -214,8 +218,11 @@ impl GroupProgress {
         stored: &StoredRange,
         now: i64,
     ) -> Result<Option<GroupProgress>> {
-        let received = Consumer { tables, queue, partition, group }.progress(now);
-        let mut progress = GroupProgress::after(received.upto.max(stored.first - 1), stored);
+        let consumer = Consumer { tables, queue, partition, group };
+        let (mut received, foreign) = (consumer.progress(now), consumer.foreign_replays());
+        received.upto = foreign.pass(received.upto.max(stored.first - 1), stored.last);
+        let mut progress = GroupProgress::after(received.upto, stored);
+        progress.pending -= foreign.count(received.upto + 1..=stored.last);
         for delivery in received.unsettled.iter().filter(|delivery| delivery.last >= stored.first) {
             let first = delivery.first.max(stored.first);
             let messages = delivery.last - first + 1;
@@ -233,7 +240,7 @@ impl GroupProgress {
         let lease = |one: &Delivery| Some(Lease { id: one.lease?, batch_end: one.last, expires_at: one.due_at });
         progress.lease = leased.min_by_key(|delivery| delivery.due_at).and_then(lease);
         progress.leases.dedup();
-        progress.due = Due::of(tables, queue, &received, stored, now);
+        progress.due = Due::of(&consumer, &received, stored, now);
         Ok(received.is_read.then_some(progress))
     }
 

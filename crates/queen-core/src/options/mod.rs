@@ -30,7 +30,7 @@ pub use error::OptionsError;
 pub use group::GroupOptions;
 pub use retry_options::{Backoff, Jitter, policy_json as retry_policy_json};
 pub use table::{OPTION_NAMES, QueueOptions};
-pub use values::{DeadLetterPayload, Overlap, Parallel};
+pub use values::{DeadLetterPayload, Overlap, Parallel, ReplayTo};
 
 /// Maximum duration of a lease: 7 days.
 pub const MAX_LEASE_SECONDS: i32 = 604_800;

@@ -13,7 +13,7 @@ use super::readers::{
     Clamped, Flag, FunctionName, Label, PathList, PayloadWord, QueueOrSuffix, Reader, RuleList, Share, SinkName,
     Within, Word,
 };
-use super::{Backoff, DeadLetterPayload, Jitter, MAX_LEASE_SECONDS, OptionsError, Overlap, Parallel};
+use super::{Backoff, DeadLetterPayload, Jitter, MAX_LEASE_SECONDS, OptionsError, Overlap, Parallel, ReplayTo};
 use crate::failure::classify::Rule;
 use crate::names::{MAX_SHOWN_CHARS, cut};
 use serde_json::Value;
@@ -205,4 +205,7 @@ queue_options! {
     /// Discarding a dead letter needs [a second person](../guides/dead-letters.md#a-second-person-for-discards), and none can be
     /// deleted before it is discarded or replayed.
     "requireDiscardApproval" => require_discard_approval: bool = false, Flag, People, audit: Audit::Values;
+
+    /// Who gets a replay or a repair: `all` groups, or only [the `group` that has failed](../guides/events.md#replay-for-one-service).
+    "replayTo" => replay_to: ReplayTo = ReplayTo::All, Word(&["all", "group"]), DeadLetters, audit: Audit::Values;
 }

@@ -1,4 +1,4 @@
-//! The types of the options `parallel`, `overlappingPushes` and `deadLetterPayload`.
+//! The types of the options `parallel`, `overlappingPushes`, `replayTo` and `deadLetterPayload`.
 
 use crate::names::DEFAULT_PARTITION;
 use crate::priority;
@@ -50,6 +50,17 @@ pub enum Overlap {
     Parallel,
     /// In all, also in ordered ones.
     All,
+}
+
+/// Which groups get the replay of a dead letter in its own queue.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplayTo {
+    /// Also those that have processed the original.
+    #[default]
+    All,
+    /// Only the one whose dead letter it is.
+    Group,
 }
 
 /// How dead letters store payloads and headers.

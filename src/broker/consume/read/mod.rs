@@ -85,7 +85,7 @@ impl Budget {
 
 /// The offsets that a pop may read, and what has happened to their messages so far.
 pub struct Range<'a> {
-    /// The offset before the first message. The reader moves it past the messages that it turns into dead letters.
+    /// The offset before the first message. The reader moves it past the messages that it passes, or turns into dead letters.
     pub after: i64,
     pub upto: i64,
     pub counts: &'a DeliveryCounts,
@@ -97,6 +97,10 @@ pub struct Range<'a> {
 impl<'a> Range<'a> {
     pub fn new(after: i64, upto: i64, counts: &'a DeliveryCounts) -> Self {
         Range { after, upto, counts, failures: 0, failing_since: None }
+    }
+
+    fn skip_to(&mut self, offset: i64) {
+        (self.after, self.failures, self.failing_since) = (offset, 0, None);
     }
 }
 
@@ -225,6 +229,15 @@ impl<'a> Reader<'a> {
                 },
                 other => return Ok(other),
             };
+            let foreign = self.consumer.foreign_replays();
+            match foreign.first_in(found.first..=found.last) {
+                Some(offset) if offset == found.first => {
+                    range.skip_to(foreign.pass(offset, range.upto));
+                    continue;
+                }
+                Some(offset) => found.narrow(found.first, offset - 1),
+                None => {}
+            }
             if let Some(time) = gathered_until(self.consumer, range.after, (from, found.written_at), self.now) {
                 return Ok(Deliverable::Later(time));
             }

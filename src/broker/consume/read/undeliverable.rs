@@ -121,7 +121,7 @@ impl Reader<'_> {
         }
         let ending = if matches!(cause, Cause::Expired(_)) { Outcome::Expired } else { Outcome::Dead };
         outcome::record(tables, group.gid, partition.pid, offset, offset, ending, None);
-        (range.after, range.failures, range.failing_since) = (offset, 0, None);
+        range.skip_to(offset);
         transaction::require_durable();
         Ok(())
     }

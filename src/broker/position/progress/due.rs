@@ -1,8 +1,7 @@
 //! Which of a group's pending messages are due. One that rests before its retry is no backlog.
 
 use super::{Progress, StoredRange};
-use crate::pg::table::Tables;
-use crate::tables::queue::Queue;
+use crate::broker::position::Consumer;
 use crate::tables::segment;
 
 /// The pending messages of a group in one partition.
@@ -25,7 +24,8 @@ pub struct Due {
 }
 
 impl Due {
-    pub(super) fn of(tables: &Tables, queue: &Queue, progress: &Progress, stored: &StoredRange, now: i64) -> Self {
+    pub(super) fn of(consumer: &Consumer<'_>, progress: &Progress, stored: &StoredRange, now: i64) -> Self {
+        let Consumer { tables, queue, .. } = *consumer;
         let mut due = Self { is_ordered: progress.ordered.is_some(), ..Self::default() };
         for failed in progress.unsettled.iter().filter(|one| one.failures > 0 && one.last >= stored.first) {
             due.failing += failed.last - failed.first.max(stored.first) + 1;
@@ -56,7 +56,7 @@ impl Due {
             .flatten();
         let end = delayed.map_or(stored.last + 1, |offset| offset.min(stored.last + 1));
         if first < end {
-            due.messages += end - first;
+            due.messages += end - first - consumer.foreign_replays().count(first..=end - 1);
             due.first = due.first.or(Some(first));
         }
         due

@@ -118,6 +118,8 @@ pub struct Plan {
     pub to_queue: Option<String>,
     /// The partition to which the plan replays messages, or `None` for the original partition of each message.
     pub to_partition: Option<String>,
+    /// The queues in which only the group of each dead letter gets its replay.
+    pub group_queues: Vec<String>,
     /// State of the plan.
     pub state: State,
     /// The person who created the plan.

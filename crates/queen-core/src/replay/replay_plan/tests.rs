@@ -12,6 +12,7 @@ fn plan(state: State, size: i32, canary: i32, rate: f64) -> Plan {
         tenant: 1,
         to_queue: None,
         to_partition: None,
+        group_queues: Vec::new(),
         state,
         planned_by: "ada".to_owned(),
         approved_by: None,
