@@ -7,6 +7,7 @@
 --                    ├────< parallel_cursor    position of a consumer group in a parallel partition
 --                    ├────< delivery           its received messages there, until they are settled
 --                    ├────< start_offset       where it starts in a partition whose times do not tell
+--                    ├────< event_type         the types of its subscribers
 --                    ├────< failed_attempt     the last error of a message that is retried
 --                    ├────< outcome            how the messages have ended that it has not completed
 --                    ├────< job_value          results and progress
@@ -137,6 +138,15 @@ CREATE TABLE queen.subscription (
     options      text,                     -- JSON: where it differs from its queue (queen-core: GroupOptions)
     CONSTRAINT subscription_qid_name_key UNIQUE (qid, name)
 ) USING heap;
+
+-- The types that subscribers of a group have declared. queen.pop_events passes all others.
+CREATE TABLE queen.event_type (
+    gid  bigint NOT NULL,
+    name text COLLATE "C" NOT NULL
+) USING heap;
+CREATE INDEX event_type_gid_idx ON queen.event_type (gid);
+ALTER TABLE queen.event_type SET (vacuum_truncate = off);
+ALTER TABLE queen.event_type REPLICA IDENTITY FULL;
 
 -- When a consumer group was last active, in queues with the option groupIdleSeconds. The newest row of a group is valid.
 -- A dump does not contain these rows, so the idle time starts anew after a restore.
@@ -752,7 +762,7 @@ CREATE INDEX dropped_duplicate_qid_idx ON queen.dropped_duplicate (qid);
 -- How many messages a group has missed, and why. Writers only insert, and maintain() merges the rows.
 CREATE TABLE queen.missed_count (
     gid      bigint NOT NULL,
-    cause    text NOT NULL,                -- deleted_unread | undecrypted
+    cause    text NOT NULL,                -- deleted_unread | undecrypted | passed | erased
     at       timestamptz NOT NULL,
     messages bigint NOT NULL
 ) USING heap;
@@ -901,7 +911,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -269,7 +269,10 @@ SELECT g.name AS consumer_group,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
          WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread,
-       (SELECT o.options FROM queen.group_option o WHERE o.gid = g.gid) AS options
+       (SELECT o.options FROM queen.group_option o WHERE o.gid = g.gid) AS options,
+       (SELECT array_agg(t.name ORDER BY t.name) FROM queen.event_type t WHERE t.gid = g.gid) AS event_types,
+       (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m WHERE m.gid = g.gid AND m.cause = 'passed') AS passed,
+       (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m WHERE m.gid = g.gid AND m.cause = 'erased') AS erased_unread
   FROM queen.queue q
   JOIN queen.subscription g ON g.qid = q.qid
   LEFT JOIN LATERAL (
@@ -297,6 +300,9 @@ COMMENT ON COLUMN queen.consumer_groups.partitions_with_lag IS 'Partitions with 
 COMMENT ON COLUMN queen.consumer_groups.total_lag IS 'Messages that the group has not settled: pending plus processing.';
 COMMENT ON COLUMN queen.consumer_groups.max_time_lag_seconds IS 'Age in seconds of the oldest message that the group has not settled. 0 if there is none.';
 COMMENT ON COLUMN queen.consumer_groups.active_leases IS 'Number of active leases of the group. One lease can cover several partitions.';
+COMMENT ON COLUMN queen.consumer_groups.event_types IS 'The types that its subscribers have declared, or NULL if it has had none.';
+COMMENT ON COLUMN queen.consumer_groups.passed IS 'Number of events of other types that its subscribers have passed. settled includes them.';
+COMMENT ON COLUMN queen.consumer_groups.erased_unread IS 'Number of messages that queen.erase has deleted before the group had settled them. settled includes them.';
 COMMENT ON COLUMN queen.consumer_groups.options IS 'The options of the queue as they apply to this group, with its own order and limits.';
 COMMENT ON COLUMN queen.consumer_groups.deleted_unread IS 'Number of messages that retention has deleted before the group had settled them. settled includes them.';
 COMMENT ON COLUMN queen.consumer_groups.leased_partitions IS 'Number of partitions with messages under an active lease of the group.';

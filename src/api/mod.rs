@@ -15,6 +15,7 @@ pub mod dlq;
 pub mod dlq_delete;
 pub mod dlq_json;
 pub mod dlq_move;
+pub mod events;
 pub mod flows;
 pub mod group;
 pub mod job_filter;

@@ -15,6 +15,7 @@ use crate::tables::worker_claim::Key;
 use crate::tables::{queue, subscription, timer, worker_report};
 use pgrx::IntoDatum;
 use pgrx::pg_sys::Datum;
+use queen_core::events::ALL_TYPES;
 use queen_core::jobs::claims;
 use queen_core::jobs::worker_report::{Details, MAX_QUEUES};
 use queen_core::names;
@@ -64,7 +65,7 @@ pub fn has_handler(call: &Call, args: HandlerArguments<'_>) -> Result<Datum> {
     let is_known = able.iter().any(|worker| {
         Some(&*worker.name) != args.worker
             && worker.reads(args.queue, group)
-            && worker.job_types.contains(args.job_type)
+            && (worker.job_types.contains(args.job_type) || worker.job_types.contains(ALL_TYPES))
     });
     Ok(call.value(Value::Bool(is_known)))
 }

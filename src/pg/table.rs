@@ -374,7 +374,7 @@ impl Drop for Page {
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
 #[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 28],
+    slots: [OnceCell<RefCell<Table>>; 29],
 }
 
 macro_rules! tables {
@@ -447,5 +447,6 @@ impl Tables {
         25 stored_time;
         26 missed_count;
         27 group_replay;
+        28 event_type;
     }
 }

@@ -24,7 +24,7 @@ const fn layout(name: &'static CStr, types: &'static [Oid], indexes: &'static [&
     Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
-pub static LAYOUTS: [Layout; 28] = [
+pub static LAYOUTS: [Layout; 29] = [
     layout(c"queue", &[INT8, UUID, TEXT, TIME, TEXT], &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
@@ -95,6 +95,7 @@ pub static LAYOUTS: [Layout; 28] = [
     layout(c"stored_time", &[INT8, INT8, TIME], &[c"stored_time_idx"]),
     layout(c"missed_count", &[INT8, TEXT, TIME, INT8], &[c"missed_count_gid_idx"]),
     layout(c"group_replay", &[INT8, INT8, INT8, TEXT], &[c"group_replay_idx"]),
+    layout(c"event_type", &[INT8, TEXT], &[c"event_type_gid_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].

@@ -200,6 +200,8 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("seal_repair", "NULL, NULL, NULL", &nobody),
         call("configure", "'r'", &admin_or_serve),
         call("configure_group", "'grouped', 'g'", &admin),
+        call("declare_events", "'events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}'", &consume),
+        call("pop_events", "'events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}'", &consume),
         call("declare_jobs", "'jobs'", &admin),
         call("configure_json", "'r', '{}'", &sidecar),
         call("drop_queue", "'nowhere'", &admin_or_serve),

@@ -53,6 +53,8 @@ const CALLS: &[&str] = &[
     "SELECT queen.pop('q', 'i', partition => 'Default')",
     "SELECT queen.pop_jobs('undeclared', settings => '{}')",
     "SELECT queen.configure_group('grouped', 'g')",
+    "SELECT queen.declare_events('events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}')",
+    "SELECT queen.pop_events('events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}')",
     "SELECT queen.pop_each('nowhere', batch => 2)",
     "SELECT queen.pop_matching('new', consumer_group => 'h', subscription_mode => 'all')",
     "SELECT queen.pop_json('q', 'k', subscription_mode => 'all')",

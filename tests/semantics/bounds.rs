@@ -20,6 +20,7 @@ const BOUNDS: &[(&str, &str)] = &[
     ("stored_time", "housekeeping, with its messages or when the clock has caught up"),
     ("missed_count", "housekeeping merges its rows"),
     ("group_replay", "goes after its message"),
+    ("event_type", "the types that the subscribers of a group have declared"),
     ("first_wait", "groupIdleSeconds, or drop_consumer_group"),
     ("worker_report worker_claim", "housekeeping deletes those of workers that are gone"),
     ("dead_letter_record dlq_tally dlq_tally_filed", "dlq_delete_row and dlq_purge; housekeeping merges the counts"),

@@ -12,6 +12,7 @@ pub mod compatibility;
 pub mod deadline;
 pub mod delivery;
 pub mod error;
+pub mod events;
 pub mod failure;
 pub mod headers;
 pub mod id;

@@ -1,6 +1,6 @@
 -- Returns whether another worker can run a job of this type. A worker that cannot should then give the job back.
 --
--- It counts the workers of the group that read the queue, are alive and not stuck, and have named the type in jobTypes of
+-- It counts the workers of the group that read the queue, are alive and not stuck, and have named the type or * in jobTypes of
 -- queen.report_worker. After an outage, and after the asking worker's start, silent ones get 30 seconds to report again.
 --
 -- Arguments:

@@ -287,6 +287,18 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Like [`Self::any`], but finds nothing if the group was dropped, because a new one would lack its options.
+    pub fn of_known_group(&mut self, tenant: u128, queue_name: &str, gid: i64) -> Result<()> {
+        match queue::find(self.tables, tenant, queue_name)?.zip(subscription::by_gid(self.tables, gid)) {
+            Some((queue, group)) if group.registered => {
+                activity::note_use(self.tables, &queue, gid);
+                self.of_group(&queue, &group, Priority::ALL)
+            }
+            Some((queue, _)) => self.of_queue(&queue),
+            None => Ok(()),
+        }
+    }
+
     fn of_queue(&mut self, queue: &Queue) -> Result<()> {
         let Some(group) = self.registered(queue)? else { return Ok(()) };
         self.check_conflation(&group)?;

@@ -8,3 +8,4 @@ pub mod pause;
 pub mod seek;
 pub mod start;
 pub mod subscribe;
+pub mod subscribers;

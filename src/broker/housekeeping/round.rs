@@ -22,8 +22,8 @@ use crate::settings;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
-    compatible_release, dlq_tally, duplicate_commit, failed_attempt, first_poll, group_activity, group_offsets,
-    group_replay, missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
+    compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
+    group_offsets, group_replay, missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -262,6 +262,7 @@ const TIDY: [fn() -> i64; 6] = [
         group_replay::remove_unused();
         duplicate_commit::remove_seen();
         first_poll::remove_orphans();
+        event_type::remove_orphans();
         worker_report::remove_old();
         worker_claim::remove_old();
         plan::tidy();

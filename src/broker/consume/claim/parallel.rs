@@ -202,6 +202,7 @@ impl Pop<'_, '_> {
         let mut range = Range {
             failures: delivery.failures,
             failing_since: delivery.failing_since,
+            is_deferred: delivery.deferrals > 0,
             ..Range::new(delivery.first - 1, delivery.last, &counts)
         };
         let withheld = self.request.budget.withhold_above(upto - range.after);

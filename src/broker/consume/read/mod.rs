@@ -1,5 +1,6 @@
 //! Reads the messages that a pop can deliver from a range of offsets. Both engines use it.
 
+pub mod events;
 mod newest;
 mod undeliverable;
 
@@ -12,6 +13,7 @@ use crate::pg::index_scan::Visibility;
 use crate::pg::statement_snapshot::StatementSnapshot;
 use crate::tables::overlap::{self, Gap};
 use crate::tables::{duplicate_commit, segment, stored_time};
+use events::{Selected, Selection};
 use queen_core::delivery::delivery_counts::DeliveryCounts;
 use queen_core::delivery::lease_keys::LeaseKeys;
 use std::cell::LazyCell;
@@ -43,6 +45,8 @@ pub struct Budget {
     pub unflushed: Unflushed,
     /// Whether the pop has read a segment whose append overlapped with another.
     pub has_met_overlap: bool,
+    /// Only a subscriber's pop has one.
+    pub events: Option<Box<Selection>>,
 }
 
 impl Budget {
@@ -60,6 +64,7 @@ impl Budget {
             caller: StatementSnapshot::SEES_ALL,
             unflushed: Unflushed::default(),
             has_met_overlap: false,
+            events: None,
         }
     }
 
@@ -92,11 +97,13 @@ pub struct Range<'a> {
     /// How often the first message has failed.
     pub failures: i32,
     pub failing_since: Option<i64>,
+    /// Whether a consumer has returned the messages, although `counts` has no delivery.
+    pub is_deferred: bool,
 }
 
 impl<'a> Range<'a> {
     pub fn new(after: i64, upto: i64, counts: &'a DeliveryCounts) -> Self {
-        Range { after, upto, counts, failures: 0, failing_since: None }
+        Range { after, upto, counts, failures: 0, failing_since: None, is_deferred: false }
     }
 
     fn skip_to(&mut self, offset: i64) {
@@ -130,7 +137,7 @@ pub enum Deliverable {
     /// The range has messages, but this pop can deliver none, and no pop can before this time.
     Later(i64),
     /// The next message is uncommitted, or is so for the calling statement. The time is when to try again, if no commit
-    /// brings a hint for it.
+    /// brings a hint for it. The same holds for an event that belongs into another lease: its partition keeps its place in line.
     Uncommitted(i64),
     Nothing,
 }
@@ -241,6 +248,11 @@ impl<'a> Reader<'a> {
             if let Some(time) = gathered_until(self.consumer, range.after, (from, found.written_at), self.now) {
                 return Ok(Deliverable::Later(time));
             }
+            match self.select_events(range, &mut found, budget)? {
+                Selected::Deliver => {}
+                Selected::ReadAgain => continue,
+                Selected::NotNow => return Ok(Deliverable::Uncommitted(self.now)),
+            }
             // The failures belong to a message that conflation has replaced.
             if self.consumer.group.conflation && range.counts.attempts_of(found.first) == 0 {
                 (range.failures, range.failing_since) = (0, None);
@@ -281,6 +293,7 @@ impl<'a> Reader<'a> {
         budget.messages -= found.last - found.first + 1;
         budget.bytes = budget.bytes.saturating_sub(found.bytes);
         budget.has_messages = true;
+        budget.is_full |= budget.events.as_mut().is_some_and(|selection| selection.add(found.last - found.first + 1));
         Ok(Deliverable::Messages(found))
     }
 
@@ -297,7 +310,8 @@ impl<'a> Reader<'a> {
         let (tables, pid) = (self.consumer.tables, self.consumer.partition.pid);
         let mut segments: Vec<ClaimedSegment> = Vec::new();
         let (mut bytes, mut stop) = (0, None);
-        let mut last = upto.min(from.saturating_add(budget.messages - 1));
+        let wanted = budget.events.as_ref().map_or(budget.messages, |selection| selection.stride);
+        let mut last = upto.min(from.saturating_add(wanted - 1));
         // Starting at the first offset of a cached segment saves two index scans.
         let start = segment_cache::base_of(pid, from).unwrap_or(from);
         segment::walk_heads(tables, pid, start, last, |head, load| {

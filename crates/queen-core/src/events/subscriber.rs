@@ -1,0 +1,163 @@
+//! What a subscriber says about itself, and what follows from it.
+
+use crate::error::{Error, ErrorKind};
+use crate::jobs::job_queue::{Answer, Mode, Setup};
+use crate::names::{MAX_SHOWN_CHARS, cut};
+use crate::options::{GroupOptions, Parallel, QueueOptions};
+use serde::Deserialize;
+use std::collections::BTreeSet;
+
+/// Stands for each event that has no other handler, also one without a type.
+pub const ALL_TYPES: &str = "*";
+const MAX_BATCH: i32 = 10_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Handler {
+    types: Vec<String>,
+    batch: Option<i32>,
+}
+
+/// The argument `settings` of `queen.declare_events`, whose header describes the fields.
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Subscriber {
+    handlers: Vec<Handler>,
+    ignore: Vec<String>,
+    /// The path to the type in a payload.
+    pub type_at: Vec<String>,
+    ordered: Option<bool>,
+    attempts: Option<i32>,
+    rate: Option<(i32, i32)>,
+    key_concurrency: Option<i32>,
+}
+
+/// What becomes of an event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Route {
+    /// It is not the group's.
+    Pass,
+    /// It is delivered with a lease of its own, also if this subscriber cannot handle it.
+    Alone,
+    /// It shares a lease with other events of its handler.
+    Batch {
+        /// The handler's position in the settings.
+        handler: usize,
+        /// The most events of one lease.
+        size: i32,
+    },
+}
+
+impl Subscriber {
+    /// Reads and checks a JSON object.
+    pub fn parse(json: &str) -> Result<Self, Error> {
+        let invalid = |problem: &str| {
+            Error::new(ErrorKind::InvalidOption, format!("the subscriber's settings are invalid: {problem}"))
+        };
+        let settings: Self = serde_json::from_str(json).map_err(|error| invalid(&cut(&error.to_string(), 300)))?;
+        settings.problem().map_or(Ok(settings), |problem| Err(invalid(&problem)))
+    }
+
+    fn problem(&self) -> Option<String> {
+        let mut seen = BTreeSet::new();
+        for name in self.types().chain(&self.ignore) {
+            let problem = match name.as_str() {
+                _ if !seen.insert(name) => "is named twice",
+                _ if name.is_empty() || name.contains('\0') => "is empty or has a NUL",
+                _ if name != ALL_TYPES && name.contains('*') => "is a pattern, but * can only stand alone",
+                _ => continue,
+            };
+            return Some(format!("the type {:?} {problem}", cut(name, MAX_SHOWN_CHARS)));
+        }
+        let mut sizes = self.handlers.iter().filter_map(|handler| handler.batch);
+        let problems = [
+            (
+                self.handlers.is_empty() || self.handlers.iter().any(|one| one.types.is_empty()),
+                "it needs a handler, and each handler a type",
+            ),
+            (sizes.any(|size| !(1..=MAX_BATCH).contains(&size)), "a batch has 1 to 10000 events"),
+            (self.attempts.is_some_and(|attempts| attempts < 1), "attempts must be at least 1"),
+            (
+                self.rate.is_some_and(|(events, seconds)| events < 0 || seconds < 1),
+                "a rate is 0 or more events in 1 or more seconds",
+            ),
+            (self.key_concurrency.is_some_and(|limit| limit < 1), "the concurrency of a key must be at least 1"),
+            (
+                self.key_concurrency.is_some() && self.ordered != Some(false),
+                "a concurrency for each key needs ordered to be false",
+            ),
+        ];
+        problems.into_iter().find(|(is_there, _)| *is_there).map(|(_, problem)| problem.to_owned())
+    }
+
+    fn types(&self) -> impl Iterator<Item = &String> {
+        self.handlers.iter().flat_map(|handler| &handler.types)
+    }
+
+    /// Returns the most events of one lease.
+    pub fn largest_batch(&self) -> i32 {
+        self.handlers.iter().filter_map(|handler| handler.batch).max().unwrap_or(1)
+    }
+
+    /// Returns the types of the group after this subscriber's start. One stays until a subscriber ignores it by name, so that a
+    /// rollback passes no event of the newer code.
+    pub fn types_after(&self, stored: &BTreeSet<String>) -> BTreeSet<String> {
+        stored.iter().chain(self.types()).filter(|name| !self.ignore.contains(name)).cloned().collect()
+    }
+
+    /// Returns whether a handler takes events without a type.
+    pub fn takes_all(&self) -> bool {
+        self.handler_of(ALL_TYPES).is_some()
+    }
+
+    fn handler_of(&self, name: &str) -> Option<Route> {
+        let handler = self.handlers.iter().position(|handler| handler.types.iter().any(|one| one == name))?;
+        Some(self.handlers[handler].batch.map_or(Route::Alone, |size| Route::Batch { handler, size }))
+    }
+
+    /// `stored` are the types of the group.
+    pub fn route(&self, event_type: Option<&str>, stored: &BTreeSet<String>) -> Route {
+        let for_all = || self.handler_of(ALL_TYPES);
+        let Some(name) = event_type else { return for_all().unwrap_or(Route::Alone) };
+        let is_ignored = self.ignore.iter().any(|ignored| ignored == name);
+        let is_wanted = stored.contains(name) || (!is_ignored && stored.contains(ALL_TYPES));
+        let own = self.handler_of(name).or_else(|| for_all().filter(|_| !is_ignored || is_wanted));
+        own.unwrap_or(if is_wanted { Route::Alone } else { Route::Pass })
+    }
+
+    /// Gives the group each option that the worker of another group could otherwise decide. `least_parallel` returns the
+    /// lowest value of `parallel` that it can still get.
+    pub fn declare(
+        &self,
+        group: &mut GroupOptions,
+        queue: &QueueOptions,
+        setup: Setup,
+        least_parallel: impl FnOnce() -> Parallel,
+    ) -> Answer {
+        let wanted = if self.ordered == Some(false) { Parallel::All } else { Parallel::None };
+        let parallel = if wanted < group.over(queue).parallel { least_parallel() } else { wanted };
+        let (events, seconds) = self.rate.unwrap_or((0, 1));
+        group.declare("parallel", parallel);
+        group.declare("rateLimit", events);
+        group.declare("ratePeriodSeconds", seconds);
+        group.declare("partitionConcurrency", self.key_concurrency);
+        setup.protect(group, self.attempts.unwrap_or(5));
+        let (mut notes, options): (Vec<_>, _) = (group.overruled().collect(), group.over(queue));
+        if parallel != wanted {
+            let events = if parallel == Parallel::All { "events" } else { "events without a key" };
+            notes.push(format!(
+                "the group has read {events} in any order before, and goes on so; for order, use a new group"
+            ));
+        }
+        if queue.rate_limit > 0 && options.rate_limit == 0 && self.rate.is_none() {
+            notes.push(
+                "the queue's rateLimit does not apply to a subscriber; give it a rate of its own, or 0".to_owned(),
+            );
+        }
+        Answer {
+            mode: if options.parallel == Parallel::All { Mode::Parallel } else { Mode::Ordered },
+            notes,
+            changes: None,
+        }
+    }
+}

@@ -1,0 +1,35 @@
+-- Sets up the group of a subscriber. The libraries call it at each start. It changes no option of the queue.
+--
+-- - A new group starts with the oldest message. It gets its own values of parallel, rateLimit, maxDeliveries and deadlines, so
+--   that no worker of another group decides them. The last two stay the queue's if an administrator has set them there.
+-- - The handlers' types are added to those of the group, and the ignored ones are removed.
+--
+-- Arguments:
+--   queue           Queue name. A missing queue is created, as by a push.
+--   consumer_group  The subscriber's group.
+--   settings        A JSON object with:
+--                   - handlers: a list of {"types", "batch"}. The type * stands for all without another handler. batch, 1 to
+--                     10000, is the most events of one call. Without it, the handler takes single events.
+--                   - ignore: types that the group passes, although it has handled them before, or has *.
+--                   - typeAt: the path to the type in a payload, as a list of names. By default, the type is the header
+--                     ce-type or ce_type, else the payload's type, else its job_type.
+--                   - ordered (true): the events of a partition come one after the other.
+--                   - keyConcurrency: without order, the group's partitionConcurrency.
+--                   - rate: [events, seconds].
+--                   - attempts (5): the highest number of attempts among the handlers.
+-- Result: {"mode", "notes"}, as in queen.declare_jobs.
+-- Errors: QN001 (invalid name); QN006 (invalid settings).
+-- Example: SELECT queen.declare_events('shop', 'payment', '{"handlers": [{"types": ["InventoryReserved"]}]}');
+-- Tables: queen.queue, queen.subscription, queen.event_type, queen.ready (written).
+-- Locks: Those of queen.configure_group.
+CREATE FUNCTION queen.declare_events(
+    queue text,
+    consumer_group text,
+    settings jsonb
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_declare_events';
+
+REVOKE ALL ON FUNCTION queen.declare_events(text, text, jsonb) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;

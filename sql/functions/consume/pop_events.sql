@@ -1,0 +1,35 @@
+-- Takes events for a subscriber, with one row and one lease for each call of a handler. The libraries call it.
+--
+-- - It completes the events whose type the group has not declared, and counts them in queen.consumer_groups.passed. They use
+--   none of the rate. After about 5000, it returns, perhaps without a row.
+-- - A batch has events of one handler, from any partitions, and those of each in order. An event that was delivered before
+--   comes alone. So after a failure, give all events of a batch back with the status retry.
+--
+-- Arguments:
+--   queue           Queue name.
+--   consumer_group  The subscriber's group. If no subscriber has declared it, the call does.
+--   settings        The JSON for queen.declare_events.
+--   leases          Return at most this many rows.
+--   lease_seconds   The same as in queen.pop.
+-- Result: payload_text is the event, or a JSON array of events if the handler takes batches. event is {"type", "key",
+--         "problem", "ids", "others"}. problem says why the event cannot be read, or is null. ids has an id for each event
+--         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
+--         event but the first. All else describes the first event, as in queen.pop.
+-- Errors: Those of pop and declare_events.
+-- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
+-- Tables: Those of pop and declare_events; queen.missed_count (written).
+-- Locks: Those of pop, and of declare_events if it sets the group up. The call waits for neither.
+CREATE FUNCTION queen.pop_events(
+    queue text,
+    consumer_group text,
+    settings text,
+    leases int DEFAULT 1,
+    lease_seconds int DEFAULT NULL
+)
+    RETURNS TABLE (lease_id uuid, payload_text text, event json, partition_id uuid, "offset" bigint, message_id uuid,
+                   transaction_id text, headers jsonb, created_at timestamptz, delivery_attempt int, failures int, deferrals int)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_pop_events';
+
+REVOKE ALL ON FUNCTION queen.pop_events(text, text, text, int, int) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_consumer;
