@@ -30,7 +30,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_plan({plan_id})', NULL,
      'dlq_approve dlq_cancel_plan dlq_pause_plan dlq_resume_plan dlq_run dlq_widen dlq_plan_status dlq_plan_records'),
     ('one', 'queen_shards.of_operations({operations}::text)', NULL, 'transaction transaction_json timers_json'),
-    ('one', 'queen_shards.of_queue({queue})', NULL, 'job_result run_state pop_events declare_events configure_group'),
+    ('one', 'queen_shards.of_queue({queue})', NULL, 'job_result run_state erase pop_events declare_events configure_group'),
     ('one', 'queen_shards.of_partition({partition_id}::text)', NULL, 'message_outcomes'),
     ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_with_result set_progress'),
     ('one', '0', NULL, 'set_actor_name'),

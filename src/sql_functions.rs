@@ -144,6 +144,7 @@ sql_functions! {
     queen_configure_group => Confirms api::queue::configure_group;
     queen_declare_events => Confirms api::events::declare_events;
     queen_pop_events => Writes api::events::pop_events;
+    queen_erase => Confirms api::queue::erase;
     queen_drop_queue => Confirms api::queue::drop_queue;
     queen_dlq => Reads api::dlq::dlq;
     queen_dlq_list => Reads api::dlq::dlq_list;

@@ -4,17 +4,19 @@ use crate::broker::groups::options as group_options;
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
 use crate::broker::queues::declare_jobs::declare;
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
-use crate::error::Result;
+use crate::broker::queues::erase::{self, Run};
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::privilege::may_execute_only_through;
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::erasure::Scope;
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_queue::Settings;
-use queen_core::names;
 use queen_core::options::{Interface, Mode, QueueOptions, option_numbers};
+use queen_core::{limits, names};
 use std::borrow::Cow;
 
 arguments! {
@@ -136,6 +138,34 @@ arguments! {
 pub fn drop_queue(call: &Call, args: DropQueueArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     Ok(call.value(Value::Bool(drop_queue_by_name(settings::tenant()?, args.queue)?)))
+}
+
+arguments! {
+    pub struct EraseArguments<'a> {
+        queue: &'a str,
+        partition: Option<&'a str>,
+        reason: &'a str,
+        dry_run: bool,
+        whole_queue: bool,
+    }
+}
+
+pub fn erase(call: &Call, args: EraseArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    args.partition.map(names::check_partition).transpose()?;
+    if args.partition.is_some() == args.whole_queue {
+        return Err(error(
+            ErrorKind::InvalidArgument,
+            "erase needs either a partition, or NULL with whole_queue => true",
+        ));
+    }
+    if args.reason.trim().is_empty() {
+        return Err(error(ErrorKind::InvalidArgument, "reason must not be blank"));
+    }
+    limits::check_note("reason", args.reason)?;
+    let scope = Scope { tenant: settings::tenant()?, queue: args.queue, partition: args.partition };
+    let answer = erase::erase(scope, args.reason, if args.dry_run { Run::Dry } else { Run::Real })?;
+    Ok(call.value(Value::Jsonb(&answer.to_string())))
 }
 
 /// Returns the session's tenant, whose rows the SQL views of queen show. Queen's views call this function instead of

@@ -361,7 +361,7 @@ pub fn has_open(tenant: u128, queue: &str) -> bool {
     spi::execute("counting dead letters", statement, &[uuid(tenant).into(), queue.into()]) > 0
 }
 
-fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>], deletable: Deletable) -> Result<i64> {
+pub(super) fn delete(condition: &str, args: &[pgrx::datum::DatumWithOid<'_>], deletable: Deletable) -> Result<i64> {
     if deletable == Deletable::Decided {
         // Look for open ones last, because a new failure can file or reopen one at any time.
         let deleted = delete(&format!("{condition} AND status IN ('replayed', 'discarded')"), args, Deletable::All)?;

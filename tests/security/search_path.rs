@@ -55,6 +55,7 @@ const CALLS: &[&str] = &[
     "SELECT queen.configure_group('grouped', 'g')",
     "SELECT queen.declare_events('events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}')",
     "SELECT queen.pop_events('events', 'g', '{\"handlers\": [{\"types\": [\"a\"]}]}')",
+    "SELECT queen.erase('q', 'nobody', 'test')",
     "SELECT queen.pop_each('nowhere', batch => 2)",
     "SELECT queen.pop_matching('new', consumer_group => 'h', subscription_mode => 'all')",
     "SELECT queen.pop_json('q', 'k', subscription_mode => 'all')",

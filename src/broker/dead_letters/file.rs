@@ -38,7 +38,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 /// Prefix of the deduplication key (`transaction_id`) of a failed message that is copied to a dead letter queue.
-const COPY_PREFIX: &str = "dead:";
+pub const COPY_PREFIX: &str = "dead:";
 
 /// Describes which message a consumer group could not process, and why. Times are microseconds since 2000-01-01 UTC.
 pub struct Failure<'a> {

@@ -45,19 +45,7 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     let new = NewSubscription { registered: only.is_none(), start, conflation: false };
     let group = subscribe::for_seek(tables, queue, group_name, new);
     let pids = only.map_or_else(|| committed_partitions(tables, queue, &group), |partition| vec![partition.pid]);
-    delivery_hints::move_group(tables, &group, &pids, |pid, removed| {
-        if matches!(target, Target::End) {
-            wait_if_ahead(tables, queue, &group, pid);
-        }
-        let stored = StoredRange::read(tables, pid);
-        let upto = committed_after(tables, pid, target, &stored);
-        if stored.first <= stored.last
-            && let Some(partition) = &partition::by_pid(tables, pid)
-        {
-            note_outcomes(&Consumer { tables, queue, partition, group: &group }, removed, stored.first, upto, &actor);
-        }
-        upto
-    });
+    move_to(tables, queue, &group, &pids, target, (Outcome::Skipped, &actor));
     let moved = pids.len() as i64;
     let to = match target {
         Target::End => "end".to_owned(),
@@ -72,8 +60,38 @@ pub fn seek(tables: &Tables, queue: &Queue, group_name: &str, only: Option<&Part
     Ok(moved)
 }
 
-/// Marks the unsettled messages in `first..=upto` as skipped, and forgets how later ones have ended.
-fn note_outcomes(consumer: &Consumer<'_>, removed: &[Delivery], first: i64, upto: i64, actor: &str) {
+/// Moves a group. `ending` is the outcome of the unsettled messages that it passes, and who has decided that.
+pub fn move_to(
+    tables: &Tables,
+    queue: &Queue,
+    group: &Subscription,
+    pids: &[i64],
+    target: Target,
+    ending: (Outcome, &str),
+) {
+    delivery_hints::move_group(tables, group, pids, |pid, removed| {
+        if matches!(target, Target::End) {
+            wait_if_ahead(tables, queue, group, pid);
+        }
+        let stored = StoredRange::read(tables, pid);
+        let upto = committed_after(tables, pid, target, &stored);
+        if stored.first <= stored.last
+            && let Some(partition) = &partition::by_pid(tables, pid)
+        {
+            note_outcomes(&Consumer { tables, queue, partition, group }, removed, stored.first, upto, ending);
+        }
+        upto
+    });
+}
+
+/// Records how the unsettled messages in `first..=upto` end, and forgets how later ones have ended.
+fn note_outcomes(
+    consumer: &Consumer<'_>,
+    removed: &[Delivery],
+    first: i64,
+    upto: i64,
+    (ending, actor): (Outcome, &str),
+) {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     outcome::forget_after(tables, gid, pid, upto);
     let progress = consumer.progress(clock::now());
@@ -81,7 +99,7 @@ fn note_outcomes(consumer: &Consumer<'_>, removed: &[Delivery], first: i64, upto
     let received = progress.unsettled.iter().chain(removed).map(|delivery| (delivery.first, delivery.last));
     for (from, to) in received.chain([(unreceived, upto)]).map(|(from, to)| (from.max(first), to.min(upto))) {
         if from <= to {
-            outcome::record(tables, gid, pid, from, to, Outcome::Skipped, Some(actor));
+            outcome::record(tables, gid, pid, from, to, ending, Some(actor));
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::empty_partitions::{Removals, reader_to_remember};
 use super::losses::Losses;
-use crate::broker::outcomes::watch::Lookout;
+use crate::broker::outcomes::watch::{self, Lookout};
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::first_in_use;
 use crate::broker::position::progress::Readers;
@@ -16,6 +16,7 @@ use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
 use crate::tables::{group_offsets, job_value, overlap, segment, stored_time, subscription, transaction_id};
+use queen_core::jobs::outcome::Outcome;
 use std::cell::LazyCell;
 use std::ops::Deref;
 
@@ -96,8 +97,14 @@ pub fn apply(
             losses.judge_canaries(&readers, &partition, deleted[0].base, deleted[deleted.len() - 1].end);
         };
         let turn_ends = until.map(|until| until.max(clock::steady() + SHORTEST_TURN));
-        let trimmed =
-            trim(tables, queue, &partition, Rules { is_expired, deletable, before_deletion }, turn_ends, removed);
+        let trimmed = trim(
+            tables,
+            queue,
+            &partition,
+            Rules { is_expired, deletable, before_deletion, if_unfinished: Outcome::Expired },
+            turn_ends,
+            removed,
+        );
         if lacks_room {
             removed.lacked_room = true;
             break;
@@ -174,6 +181,32 @@ struct Rules<E, D, B> {
     /// Returns how many of the first of these expired segments may go.
     deletable: D,
     before_deletion: B,
+    /// How a flow counts a member that is deleted before it has ended.
+    if_unfinished: Outcome,
+}
+
+/// Deletes all messages of a partition, and returns their number. The caller keeps appends and housekeeping out.
+pub fn delete_all(tables: &Tables, queue: &Queue, partition: &Partition) -> i64 {
+    let (groups, mut removed) = (subscription::of_queue(tables, queue.qid), Removed::default());
+    let (readers, losses) = (Readers::of(tables, queue, partition, &groups), Losses::default());
+    loop {
+        let rules = Rules {
+            is_expired: |_: &Head| true,
+            deletable: <[Head]>::len,
+            before_deletion: |deleted: &[Head]| {
+                losses.judge_canaries(&readers, partition, deleted[0].base, deleted[deleted.len() - 1].end)
+            },
+            if_unfinished: Outcome::Cancelled,
+        };
+        let before = removed.messages;
+        match trim(tables, queue, partition, rules, None, &mut removed) {
+            Trimmed::WasEmpty => return before,
+            // Another transaction is storing the outcome of a flow's member.
+            _ if removed.messages == before => watch::before_erasure(queue),
+            _ => {}
+        }
+        pgrx::check_for_interrupts!();
+    }
 }
 
 /// Lets the groups go on that wait in an ordered partition for the retry of a message which is deleted. A cursor that is
@@ -211,7 +244,7 @@ fn trim(
     until: Option<i64>,
     removed: &mut Removed,
 ) -> Trimmed {
-    let Rules { is_expired, mut deletable, mut before_deletion } = rules;
+    let Rules { is_expired, mut deletable, mut before_deletion, if_unfinished } = rules;
     // Begin behind the rows that are deleted already, which the index keeps until vacuum.
     let first = segment::trimmed(tables, partition.pid) + 1;
     let mut oldest = None;
@@ -250,7 +283,7 @@ fn trim(
         if let Some(mut lookout) = Lookout::if_needed(tables, queue) {
             let is_ready = |head: &&Head| {
                 is_cut_short = head.base > expired[0].base && until.is_some_and(|until| clock::steady() >= until);
-                !is_cut_short && lookout.before_deletion(partition, head.base)
+                !is_cut_short && lookout.before_deletion(partition, head.base, if_unfinished)
             };
             let ready = expired.iter().take_while(is_ready).count();
             expired.truncate(ready);

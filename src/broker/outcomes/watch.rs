@@ -88,7 +88,7 @@ impl<'a> Lookout<'a> {
 
     /// Stores the outcomes of the watched jobs in the segment that retention deletes next. Returns `false` if another
     /// transaction has locked one of them, so that the segment must stay for now.
-    pub fn before_deletion(&mut self, partition: &Partition, base: i64) -> bool {
+    pub fn before_deletion(&mut self, partition: &Partition, base: i64, if_unfinished: Outcome) -> bool {
         let tables = self.tables;
         let Some(Ok(places)) = segment::holding(tables, partition.pid, base).as_ref().map(places) else { return true };
         let mut ids: Vec<u128> = places.keys().copied().collect();
@@ -103,7 +103,7 @@ impl<'a> Lookout<'a> {
             return false;
         }
         for (tid, job) in jobs {
-            let outcome = self.outcome(&job).or(Some(Outcome::Expired));
+            let outcome = self.outcome(&job).or(Some(if_unfinished));
             watched_job::update(tables, tid, &Watched { outcome, ..job });
         }
         true
@@ -138,6 +138,11 @@ pub fn before_queue_drop(tables: &Tables, queue: &Queue) {
         position::lock_all(tables, &lookout.groups);
         keep(queue, |_| true, Some(Outcome::Cancelled), IfLocked::Wait);
     }
+}
+
+/// Like [`before_seek`], for all watched jobs.
+pub fn before_erasure(queue: &Queue) {
+    keep(queue, |_| true, None, IfLocked::Wait);
 }
 
 fn keep(queue: &Queue, is_wanted: fn(&Watched) -> bool, if_unfinished: Option<Outcome>, if_locked: IfLocked) {

@@ -1,5 +1,6 @@
 //! Finds, moves and deletes positions of both kinds across the partitions of a lease or a group.
 
+use crate::pg::advisory_lock::Guard;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor, LockedCursor};
@@ -97,6 +98,16 @@ pub fn lock_all(tables: &Tables, groups: &[Subscription]) {
         parallel_cursor::lock_alone(tables, gid, pid);
         delivery::lock_all(tables, gid, pid);
     }
+}
+
+/// Like [`lock_all`] for one partition. Returns the lock that keeps the group from beginning to read it.
+pub fn lock_one(tables: &Tables, group: &Subscription, pid: i64) -> Option<Guard> {
+    let cursor = cursor::lock_unless(tables, group.gid, pid, IfLocked::Wait, |_| false);
+    if parallel_cursor::newest(tables, group.gid, pid).is_some() {
+        parallel_cursor::lock_alone(tables, group.gid, pid);
+        delivery::lock_all(tables, group.gid, pid);
+    }
+    if let LockedCursor::Missing(guard) = cursor { Some(guard) } else { None }
 }
 
 /// Deletes the positions and leases of `groups`, and returns the number of positions. Waits for the transactions that

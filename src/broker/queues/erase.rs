@@ -1,0 +1,189 @@
+//! Erases the messages of a partition or a queue, with all that queen has made of them.
+
+use crate::broker::dead_letters::delete::deletable_with;
+use crate::broker::dead_letters::file::COPY_PREFIX;
+use crate::broker::groups::seek::{self, Target};
+use crate::broker::housekeeping::retention;
+use crate::broker::position;
+use crate::broker::position::progress::{GroupProgress, StoredRange};
+use crate::broker::produce::message::TransactionPhase;
+use crate::broker::produce::pending;
+use crate::error::{Error, ErrorKind, Result, error};
+use crate::pg::advisory_lock::{Guard, Resource, lock};
+use crate::pg::lock_timeout::yielding;
+use crate::pg::row::IfLocked;
+use crate::pg::table::Tables;
+use crate::pg::{clock, reserve, transaction};
+use crate::settings;
+use crate::tables::erasure::Scope;
+use crate::tables::missed_count::{self, Cause};
+use crate::tables::partition::{self, Partition};
+use crate::tables::queue::{self, Queue};
+use crate::tables::{dlq_event, segment, subscription};
+use queen_core::headers::{Headers, ORIGINAL_QUEUE};
+use queen_core::jobs::outcome::Outcome;
+use queen_core::names;
+use queen_core::options::QueueOptions;
+use queen_core::replay::replay_headers::has_replay_prefix;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Run {
+    Real,
+    /// Does the same, and undoes it.
+    Dry,
+}
+
+enum Undone {
+    Failed(Error),
+    Dry(Value),
+}
+
+/// Returns what was deleted, and what stays.
+pub fn erase(scope: Scope<'_>, reason: &str, run: Run) -> Result<Value> {
+    if transaction::old_snapshot() {
+        let message = "erase cannot run in a REPEATABLE READ or SERIALIZABLE transaction";
+        return Err(error(ErrorKind::InvalidArgument, message).with_hint("Use isolation level READ COMMITTED."));
+    }
+    reserve::release_if_full();
+    pending::append_all(TransactionPhase::Running)?;
+    // Workers lock leases, timers and partitions in any order.
+    let result = yielding(|| match Erasure::new(reason).run(scope) {
+        Ok(answer) if run == Run::Dry => Err(Undone::Dry(answer)),
+        result => result.map_err(Undone::Failed),
+    });
+    match result {
+        Ok(answer) | Err(Undone::Dry(answer)) => Ok(answer),
+        Err(Undone::Failed(error)) => Err(error),
+    }
+}
+
+#[derive(Default)]
+struct Erasure<'a> {
+    tables: Tables,
+    reason: &'a str,
+    dead_letters: i64,
+    traces: i64,
+    stays: Vec<Value>,
+}
+
+impl<'a> Erasure<'a> {
+    fn new(reason: &'a str) -> Self {
+        Self { reason, ..Self::default() }
+    }
+
+    fn run(mut self, scope: Scope<'_>) -> Result<Value> {
+        lock(Resource::Housekeeping, IfLocked::Wait);
+        let scheduled = scope.cancel_scheduled();
+        self.stays.extend(scope.schedules().into_iter().map(|name| json!({"what": "schedule", "name": name})));
+        let (messages, copies) = match self.hold(scope)? {
+            Some((queue, partitions)) => (self.empty(scope, &queue, &partitions)?, self.erase_copies(scope, &queue)?),
+            None if scheduled > 0 || !self.stays.is_empty() => (0, 0),
+            None => {
+                return Err(error(
+                    ErrorKind::QueueNotFound,
+                    format!("there is no queue \"{}\"", names::cut(scope.queue, 64)),
+                ));
+            }
+        };
+        let mut answer = json!({
+            "messages": messages, "scheduled": scheduled, "deadLetters": self.dead_letters, "copies": copies, "traces": self.traces,
+        });
+        let detail = json!({"partition": scope.partition, "reason": self.reason, "erased": answer});
+        dlq_event::note("messages_erased", None, Some(scope.queue), &detail);
+        answer["stays"] = self.stays.into();
+        transaction::require_durable();
+        Ok(answer)
+    }
+
+    /// Waits for open appends, and keeps new ones and new groups out.
+    fn hold(&self, scope: Scope<'_>) -> Result<Option<(Queue, Vec<Partition>)>> {
+        let tables = &self.tables;
+        queue::lock_name(tables, scope.tenant, scope.queue);
+        let Some(queue) = queue::find(tables, scope.tenant, scope.queue)? else { return Ok(None) };
+        subscription::lock_all_groups(queue.qid);
+        let mut partitions: Vec<_> = match scope.partition {
+            Some(name) => partition::find(tables, queue.qid, name).into_iter().collect(),
+            None => partition::all(tables, queue.qid).collect(),
+        };
+        partitions.sort_by(|a, b| a.name.cmp(&b.name));
+        partitions.retain(|partition| partition::exclude_appends(tables, partition, IfLocked::Wait));
+        partitions.sort_by_key(|partition| partition.pid);
+        Ok(Some((queue, partitions)))
+    }
+
+    /// Returns the number of deleted messages.
+    fn empty(&mut self, scope: Scope<'_>, queue: &Queue, partitions: &[Partition]) -> Result<i64> {
+        let (tables, actor) = (&self.tables, settings::actor()?);
+        for group in subscription::of_queue(tables, queue.qid) {
+            let (mut pids, mut unread) = (Vec::new(), 0);
+            for partition in partitions {
+                let first_pop = position::lock_one(tables, &group, partition.pid);
+                // A position would make a group that pops by name a reader. The locks of a whole queue may not fit into the lock table.
+                first_pop.filter(|_| !group.registered && scope.partition.is_some()).into_iter().for_each(Guard::keep);
+                let stored = StoredRange::read(tables, partition.pid);
+                if let Some(progress) = GroupProgress::read(tables, queue, &group, partition, &stored, clock::now())? {
+                    pids.push(partition.pid);
+                    unread += progress.pending + progress.processing;
+                }
+            }
+            seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
+            if unread > 0 {
+                missed_count::add(tables, group.gid, Cause::Erased, unread);
+            }
+        }
+        transaction::wake_consumers(queue.qid);
+        let messages = partitions.iter().map(|partition| retention::delete_all(tables, queue, partition)).sum();
+        self.dead_letters += scope.delete_dead_letters(deletable_with(&queue.options), self.reason)?;
+        self.traces += scope.delete_notes();
+        let replays = scope.replay_targets().into_iter();
+        self.stays.extend(
+            replays.map(|(queue, partition)| json!({"what": "replays", "queue": queue, "partition": partition})),
+        );
+        Ok(messages)
+    }
+
+    /// A copy of a dead letter is in a partition with the name of its original's. That is erased unless it has other messages.
+    fn erase_copies(&mut self, scope: Scope<'_>, source: &Queue) -> Result<i64> {
+        let targets =
+            scope.former_copy_targets().into_iter().chain([".dead".to_owned(), source.options.dead_letter_to.clone()]);
+        let name_of = |dead_letter_to| {
+            QueueOptions { dead_letter_to, ..QueueOptions::default() }.dead_letter_destination(&source.name)
+        };
+        let mut erased = 0;
+        for name in targets.filter_map(name_of).collect::<BTreeSet<_>>() {
+            let scope = Scope { queue: &name, ..scope };
+            let Some((queue, partitions)) = self.hold(scope)? else { continue };
+            let are_copies = self.are_copies(scope, &partitions, &source.name)?;
+            if are_copies.len() > 1 {
+                self.stays.push(json!({"what": "copies", "queue": name, "partition": scope.partition}));
+            } else if are_copies.contains(&true) {
+                erased += self.empty(scope, &queue, &partitions)?;
+            }
+        }
+        Ok(erased)
+    }
+
+    /// Returns the different answers to whether a message or a dead letter is a copy from the queue `source`.
+    fn are_copies(&self, scope: Scope<'_>, partitions: &[Partition], source: &str) -> Result<BTreeSet<bool>> {
+        let is_copy = |key: &str, headers: Option<&[u8]>| {
+            let original = headers.and_then(|raw| Headers::parse(str::from_utf8(raw).ok()?)?.get(ORIGINAL_QUEUE));
+            original.as_deref() == Some(source) && (key.starts_with(COPY_PREFIX) || has_replay_prefix(key))
+        };
+        let mut answers: BTreeSet<_> =
+            scope.dead_letters().iter().map(|(key, headers)| is_copy(key, headers.as_deref())).collect();
+        for partition in partitions {
+            segment::walk_all(&self.tables, partition.pid, 0, |_, load| {
+                let stored = load();
+                let opened = stored.open()?;
+                for n in 0..opened.len() {
+                    let frame = stored.frame_of(&opened, n)?;
+                    answers.insert(is_copy(&frame.transaction_id_text(), frame.headers));
+                }
+                Ok(answers.len() < 2)
+            })?;
+        }
+        Ok(answers)
+    }
+}
