@@ -8,7 +8,7 @@ import { type AfterAttempt, callAround, hooks } from "./hooks.js";
 import { isObject } from "./input.js";
 import type { AnyJob } from "./job.js";
 import type { Held } from "./leases.js";
-import { type Envelope, withoutJob } from "./message.js";
+import { ALL_TYPES, type Envelope, isBatch, withoutJob } from "./message.js";
 import type { Mismatches } from "./mismatch.js";
 import {
   afterError,
@@ -19,7 +19,9 @@ import {
   MALFORMED,
   outcomeOf,
   type Settlement,
+  splitBatch,
   summary,
+  unreadable,
 } from "./policy.js";
 import { ProgressSender } from "./progress.js";
 import { returnedOf } from "./returned.js";
@@ -52,7 +54,7 @@ export class Run {
     connection: Connection,
   ) {
     const { envelope, message, control } = held;
-    this.#job = envelope && settings.jobs.get(envelope.name);
+    this.#job = envelope && (settings.jobs.get(envelope.name) ?? (message.event && settings.jobs.get(ALL_TYPES)));
     control.keepsResult = this.#job?.keepResult ?? false;
     control.onProgress = (json) => {
       this.progress ??= new ProgressSender(connection, message, settings.logger);
@@ -66,6 +68,10 @@ export class Run {
   async perform(): Promise<Settlement> {
     const { envelope, message, control } = this.held;
     const job = this.#job;
+    if (!envelope && message.event) {
+      const problem = message.event.problem ?? "JavaScript cannot parse the event";
+      return this.#withoutCall(isBatch(message) ? splitBatch(problem) : unreadable(problem));
+    }
     if (!envelope) return this.#withoutCall(MALFORMED);
     if (!job) return this.#withoutCall(await this.mismatches.ofUnknownType(envelope, message));
     // The function may fail to enqueue another payload, which says nothing about its own.
@@ -82,11 +88,12 @@ export class Run {
       if (!isDecoded && error instanceof PayloadError) {
         return this.#withoutCall(this.mismatches.ofUnfitPayload(error.message, envelope, message), error);
       }
-      const settlement = afterError(error, envelope.attempt, job.retry);
+      const alone = afterError(error, envelope.attempt, job.retry);
+      const settlement = alone.status === "failed" && isBatch(message) ? splitBatch(summary(error)) : alone;
       this.#inScope(() => {
-        if (settlement.status === "failed")
+        if (alone.status === "failed")
           void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
-        this.#log(settlement, isExpected(error) ? undefined : settlement.traceback);
+        this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
       });
       return this.#end(settlement, error);
     }
@@ -110,7 +117,8 @@ export class Run {
   }
 
   async #decode(schema: Schema, { name, payload }: Envelope): Promise<unknown> {
-    const members = isObject(payload) ? Object.keys(payload) : [];
+    // An event has members for other services.
+    const members = isObject(payload) && !this.settings.events ? Object.keys(payload) : [];
     const output = await validateAtOnce(name, schema, payload);
     this.mismatches.warnOfDropped(name, members, output);
     return output;
@@ -180,12 +188,13 @@ export class Run {
     }
   }
 
-  #log({ status, dead, delay, error }: Settlement, stack?: string): void {
+  #log({ status, dead, delay, error, splitsBatch }: Settlement, stack?: string): void {
     const { logger } = this.settings;
     const { id, name, queue, attempt } = this.#context;
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
     const pause = `${delay?.toFixed(1)} s`;
     if (dead) logger.error(`${start}: dead letter: ${error}`, stack);
+    else if (splitsBatch) logger.warn(`${start}: the batch has failed, and its events come again one by one: ${error}`, stack);
     else if (status === "failed") logger.warn(`${start}: failed, next attempt in ${pause}: ${error}`, stack);
     else logger.info(`${start}: ${status === "release" ? "given back" : "deferred"} for ${pause}: ${error}`);
   }

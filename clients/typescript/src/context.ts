@@ -1,7 +1,7 @@
 // What a function can learn and do about its job.
 
 import { type Database, fetchText, type Query, queryOf } from "./database.js";
-import { LeaseLostError } from "./errors.js";
+import { JobError, LeaseLostError } from "./errors.js";
 import type { FlowCounts } from "./flow-state.js";
 import { isObject, isUuid } from "./input.js";
 import type { Envelope, Message } from "./message.js";
@@ -63,6 +63,11 @@ export interface JobContext extends Context {
   readonly complete: (transaction: Database, result?: unknown) => Promise<void>;
 }
 
+/** What the handler of a subscriber gets. `name` is the event's type. For a batch, it describes the first event. */
+export interface EventContext extends Context {
+  readonly key: string;
+}
+
 export const DEFAULT_GROUP = "__QUEUE_MODE__";
 
 const COMPLETE = `SELECT (success AND NOT noop)::text AS result
@@ -75,6 +80,11 @@ const NOT_PASSED: Returned = {
 };
 
 const FIRST_TIME = "SELECT queen.process_once($1::text, $2::text::uuid, consumer_group => $3::text)::text AS result";
+
+const COMPLETE_EVENTS = "SELECT (queen.ack_lease($1::text::uuid) = $2::text::int)::text AS result";
+
+const COUNT_NEW = `SELECT (count(*) FILTER (WHERE queen.process_once('event', id::uuid, consumer_group => $2::text)))::text
+  AS result FROM unnest(string_to_array($1::text, ',')) id`;
 
 /** Creates its signal only on demand, because that costs more than a job that does nothing. */
 export class LazyAbort {
@@ -124,6 +134,7 @@ export class Attempt implements JobContext {
   readonly enqueuedAt: Date;
   readonly correlationId: string | undefined;
   readonly headers: Record<string, unknown>;
+  readonly key: string | undefined;
   readonly #control: Control;
   readonly #delivery: { message: Message; group: string } | undefined;
 
@@ -145,6 +156,7 @@ export class Attempt implements JobContext {
     this.enqueuedAt = new Date(envelope.enqueuedAtMs);
     this.correlationId = envelope.correlationId;
     this.headers = envelope.headers;
+    this.key = envelope.key;
     this.#control = control;
     this.#delivery = delivery;
   }
@@ -190,15 +202,23 @@ export class Attempt implements JobContext {
     const query = queryOf(transaction);
     if (!this.#delivery) return true;
     const { message, group } = this.#delivery;
+    if (message.event) return areAllNew(query, message.event.ids, group);
     // A replay names the job's first message in a header, which producers also use otherwise.
     const cause = /^(dlq|repair):/.test(message.transactionId) ? this.headers["x-causation-id"] : undefined;
     return (await fetchText(query, FIRST_TIME, [this.name, isUuid(cause) ? cause : message.id, group])) === "true";
   };
 }
 
+async function areAllNew(query: Query, ids: string[], group: string): Promise<boolean> {
+  const count = Number(await fetchText(query, COUNT_NEW, [ids.join(), group]));
+  // The events then come again one by one.
+  if (count > 0 && count < ids.length) throw new JobError("some events of the batch were handled before");
+  return count > 0;
+}
+
 async function acknowledge(query: Query, message: Message, returned: Returned | undefined): Promise<void> {
-  const { partitionId, transactionId, leaseId } = message;
-  const answer = returned
+  const { partitionId, transactionId, leaseId, event } = message;
+  const answer = event ? fetchText(query, COMPLETE_EVENTS, [leaseId, String(event.ids.length)]) : returned
     ? fetchText(query, COMPLETE_WITH_RESULT, [JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }])])
     : fetchText(query, COMPLETE, [partitionId, transactionId, leaseId]);
   if ((await answer) !== "true") {

@@ -6,7 +6,7 @@ import type { Keeper } from "./keeper.js";
 import { summary } from "./policy.js";
 import { validate } from "./schema.js";
 import type { Settings } from "./settings.js";
-import { CONFIGURE, DECLARE, SCHEDULE } from "./statements.js";
+import { CONFIGURE, DECLARE, DECLARE_EVENTS, SCHEDULE } from "./statements.js";
 import { RETRY_PAUSE, sleep } from "./waiting.js";
 
 /** How long new queues keep finished jobs: a week. */
@@ -27,12 +27,12 @@ export interface Declared {
 }
 
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
-  const { group, ordered, logger } = settings;
+  const { group, ordered, events, logger } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
-  const wishes = { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
+  const wishes = events ? { ...events, attempts } : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
   const orderedQueues = new Set(ordered ? settings.queues : []);
   for (const queue of settings.queues) {
-    const { rows } = await connection.fetch(DECLARE, [queue, group, JSON.stringify(wishes)]);
+    const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, [queue, group, JSON.stringify(wishes)]);
     const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(rows[0]?.[0] ?? "");
     if (changes) logger.info(changes);
     if (mode === "ordered") orderedQueues.add(queue);
@@ -44,7 +44,8 @@ async function declareQueues(connection: Connection, settings: Settings): Promis
 /** Sets up what a starting worker does, but tries only once, and needs the role `queen_admin`. */
 export async function declareOnce(connection: Connection, settings: Settings): Promise<void> {
   await checkPayloads(settings);
-  await declareQueues(connection, settings).catch((error) => throwWithAdvice(error, "queen_admin"));
+  const role = settings.events ? "queen_consumer" : "queen_admin";
+  await declareQueues(connection, settings).catch((error) => throwWithAdvice(error, role));
   for (const [queue, { limit, seconds }] of settings.rates) {
     const options = JSON.stringify({ rateLimit: limit, ratePeriodSeconds: seconds });
     await connection.fetch(CONFIGURE, [queue, options]).catch((error) => throwWithAdvice(error, "queen_admin"));
@@ -84,7 +85,8 @@ async function checkPayloads({ schedules }: Settings): Promise<void> {
 }
 
 /** The role `queen_consumer` cannot read the options of a queue, so the worker cannot tell whether they are set. */
-function unchecked(error: unknown, { queues, ordered, logger }: Settings): Declared {
+function unchecked(error: unknown, { queues, ordered, events, logger }: Settings): Declared {
+  if (events) throwWithAdvice(error, "queen_consumer");
   if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throwWithAdvice(error, "queen_admin");
   logger.warn(
     `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +

@@ -104,6 +104,7 @@ export interface Batch<Type extends JobType = JobType> {
 /** Where jobs go: a database, or the recorder of a test. */
 export interface Store {
   push(batch: Batch): Promise<string[]>;
+  publish(event: Batch): Promise<string>;
   cancel(job: JobType, id: string, group: string | undefined): Promise<Cancelled>;
   state(job: JobType, id: string, group: string | undefined): Promise<JobState>;
   result(job: JobType, id: string, group: string | undefined): Promise<ResultRow>;
@@ -138,6 +139,10 @@ class DatabaseStore implements Store {
     const [id = "", status] = (await fetchText(this.query, PUSH_WITH_STATUS, [`[${items.join()}]`])).split(" ");
     if (status === "duplicate_of_other_type" || status === "replaced_other_type") warnOfOtherType(job.name, status);
     return [id];
+  }
+
+  async publish(event: Batch): Promise<string> {
+    return (await this.push(event))[0] as string;
   }
 
   cancel(job: JobType, id: string, group: string | undefined): Promise<Cancelled> {

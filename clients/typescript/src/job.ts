@@ -22,7 +22,7 @@ import { count, type Duration, knownOptions, oneOf, optional, seconds, text, who
 import { encode } from "./json.js";
 import { type JobResult, resultOf, untilEnded } from "./result.js";
 import { Retry, type RetryOptions } from "./retry.js";
-import { type Schema, validateAtOnce } from "./schema.js";
+import { type Schema, standardSchema, validateAtOnce } from "./schema.js";
 import { shareClass } from "./shared.js";
 
 export type JobFunction<Payload, Result = unknown> = (
@@ -118,15 +118,8 @@ export class Job<Input, Output = Input, Result = unknown> {
     this.timeoutSeconds = optional("timeout", options.timeout, seconds);
     if (this.timeoutSeconds === 0) throw new TypeError("`timeout` must be more than 0; leave it out for no limit");
     this.priority = optional("priority", options.priority, priority) ?? "normal";
-    if (options.rate !== undefined) {
-      knownOptions("`rate`", options.rate, ["limit", "per"], '{ limit: 14, per: "1s" }');
-      const { limit, per } = options.rate;
-      this.rate = { limit: limit === 0 ? 0 : count("rate.limit", limit), seconds: wholeSeconds("rate.per", per) };
-    }
-    this.schema = options.schema;
-    if (this.schema !== undefined && typeof this.schema?.["~standard"]?.validate !== "function") {
-      throw new TypeError("`schema` must be a Standard Schema, such as one of Zod, Valibot or ArkType");
-    }
+    this.rate = readRate(options.rate);
+    this.schema = optional("schema", options.schema, standardSchema) as Schema<Input, Output> | undefined;
     const isGenerator = GENERATOR_TAG.test(Object.prototype.toString.call(handler));
     if (handler !== undefined && (typeof handler !== "function" || isGenerator)) {
       throw new TypeError(`the job \`${this.name}\` needs a function that is no generator`);
@@ -224,6 +217,12 @@ export class Job<Input, Output = Input, Result = unknown> {
 
 shareClass("Job", Job);
 shareClass("Schedule", Schedule);
+
+export function readRate(rate: JobOptions["rate"]): { limit: number; seconds: number } | undefined {
+  if (rate === undefined) return undefined;
+  knownOptions("`rate`", rate, ["limit", "per"], '{ limit: 14, per: "1s" }');
+  return { limit: rate.limit === 0 ? 0 : count("rate.limit", rate.limit), seconds: wholeSeconds("rate.per", rate.per) };
+}
 
 const push = (store: Store, batch: Batch) => store.push(batch);
 

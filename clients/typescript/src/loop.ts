@@ -7,13 +7,13 @@ import { Connection, isLasting, sqlState } from "./connection.js";
 import { Control } from "./context.js";
 import type { Declared } from "./declare.js";
 import { type Held, Leases } from "./leases.js";
-import { countByLease, type Message, readJob } from "./message.js";
+import { countByLease, type Message, readEvent, readJob } from "./message.js";
 import { Mismatches } from "./mismatch.js";
 import { GIVEN_BACK, summary } from "./policy.js";
 import type { Servers } from "./servers.js";
 import type { Settings } from "./settings.js";
 import { Settler } from "./settler.js";
-import { HAS_WORK, messageOf, TAKE, WAIT } from "./statements.js";
+import { HAS_WORK, messageOf, TAKE, TAKE_EVENTS, WAIT } from "./statements.js";
 import { Turns } from "./turns.js";
 import { aborted, after, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
@@ -186,9 +186,9 @@ export class Loop {
 
   /** Starts at most this many jobs of a queue, and returns their number. */
   async #take(queue: string, places: number): Promise<number> {
-    const { group, lease, queues, logger } = this.settings;
-    const values = [queue, group, lease, places, String(this.#hasOwnLeases), this.declared.wishes];
-    const { rows, sentAt } = await this.#taking.fetch(TAKE, values).catch((error) => {
+    const { group, lease, queues, events, logger } = this.settings;
+    const values = [queue, group, lease, places, ...(events ? [] : [String(this.#hasOwnLeases)]), this.declared.wishes];
+    const { rows, sentAt } = await this.#taking.fetch(events ? TAKE_EVENTS : TAKE, values).catch((error) => {
       if (!this.stop.aborted) logger.warn(`cannot read the queue \`${queue}\`: ${explain(error)}`);
       const failed = isLasting(error) || this.#taking.isOpen ? [queue] : queues;
       for (const name of failed) this.#paused.set(name, now() + RETRY_PAUSE);
@@ -231,7 +231,7 @@ export class Loop {
 
   #start(message: Message, expiresAt: number, leaseSize: number): void {
     const control = new Control(this.#useOwnLeases);
-    const envelope = readJob(message);
+    const envelope = message.event ? readEvent(message, message.event) : readJob(message);
     const held: Held = {
       message,
       envelope,

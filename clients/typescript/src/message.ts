@@ -18,6 +18,23 @@ export interface Message {
   deliveries: number;
   storedAtMs: number;
   poppedAtMs: number;
+  /** In a subscriber, the row stands for all events of its lease, and describes the first. */
+  event?: EventLease | undefined;
+}
+
+/** The column `event` of `queen.pop_events`, which explains it. */
+export interface EventLease {
+  type: string | null;
+  key: string;
+  problem: string | null;
+  ids: string[];
+  others: { partitionId: string; transactionId: string }[];
+}
+
+export const ALL_TYPES = "*";
+
+export function isBatch({ event }: Message): boolean {
+  return event !== undefined && event.others.length > 0;
 }
 
 export interface Envelope {
@@ -29,6 +46,8 @@ export interface Envelope {
   enqueuedAtMs: number;
   correlationId: string | undefined;
   headers: Record<string, unknown>;
+  /** That of an event. */
+  key?: string;
 }
 
 type Stored = Pick<Message, "id" | "body" | "headers" | "failures" | "deferrals" | "storedAtMs">;
@@ -55,6 +74,22 @@ export function readJob(message: Stored): Envelope | undefined {
     deferrals: deferrals + message.deferrals,
     enqueuedAtMs,
     correlationId,
+    headers: isObject(headers) ? headers : {},
+  };
+}
+
+/** Returns `undefined` if no handler can get the event. */
+export function readEvent(message: Message, { type, key, problem }: EventLease): Envelope | undefined {
+  const payload = parse(message.body);
+  if (problem || payload === undefined) return undefined;
+  const headers = message.headers === null ? undefined : parse(message.headers);
+  return {
+    ...withoutJob(message),
+    name: type ?? ALL_TYPES,
+    key,
+    payload,
+    attempt: 1 + message.failures,
+    deferrals: message.deferrals,
     headers: isObject(headers) ? headers : {},
   };
 }

@@ -3,8 +3,8 @@
 import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
 import { isObject, isStorable } from "./input.js";
-import type { Envelope, Message } from "./message.js";
-import { noHandler, type Settlement, undecodable } from "./policy.js";
+import { type Envelope, isBatch, type Message } from "./message.js";
+import { noHandler, type Settlement, splitBatch, undecodable } from "./policy.js";
 import type { Settings } from "./settings.js";
 import { HAS_HANDLER } from "./statements.js";
 import { now } from "./waiting.js";
@@ -43,6 +43,7 @@ export class Mismatches {
   }
 
   ofUnfitPayload(problem: string, envelope: Envelope, message: Message): Settlement {
+    if (isBatch(message)) return splitBatch(problem);
     return this.#waiting(undecodable(problem), envelope, message);
   }
 

@@ -24,6 +24,7 @@ export interface Settlement {
   dead?: { class: string; code: string };
   traceback?: string | undefined;
   returned?: Returned;
+  splitsBatch?: true;
 }
 
 export const DONE: Settlement = { status: "completed" };
@@ -42,6 +43,15 @@ export function noHandler(name: string): Settlement {
 
 export function undecodable(problem: string): Settlement {
   return deadLetter("malformed", "decode_error", `decode error: ${problem}`);
+}
+
+export function unreadable(problem: string): Settlement {
+  return deadLetter("malformed", "unreadable_event", problem);
+}
+
+/** The failure of a batch is none of any event: they come again one by one. */
+export function splitBatch(error: string): Settlement {
+  return { status: "retry", error, splitsBatch: true };
 }
 
 function deadLetter(failureClass: string, code: string, error: string): Settlement {
@@ -64,7 +74,7 @@ export function afterError(thrown: unknown, attempt: number, retry: Retry): Sett
 
 export function outcomeOf(settlement: Settlement): Outcome {
   if (settlement.status === "completed" || settlement === COMPLETED_BY_FUNCTION) return "done";
-  if (settlement.status === "failed") return settlement.dead ? "dead" : "retry";
+  if (settlement.status === "failed" || settlement.splitsBatch) return settlement.dead ? "dead" : "retry";
   return settlement.status === "retry" ? "deferred" : "given_back";
 }
 

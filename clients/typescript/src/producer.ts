@@ -1,6 +1,6 @@
 // What a program needs to define and enqueue jobs. None of it imports a module of Node.js or a driver.
 
-export type { Context, JobContext } from "./context.js";
+export type { Context, EventContext, JobContext } from "./context.js";
 export type { Database, Query } from "./database.js";
 export type { Cancelled, EnqueueOptions, JobState, Priority } from "./enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
@@ -20,6 +20,7 @@ export type {
   WaitOptions,
 } from "./job.js";
 export { job } from "./job.js";
+export { type PublishOptions, publish } from "./publish.js";
 export { type JobOutcome, type JobResult, NoResultError, type ResultState, WaitTimeoutError } from "./result.js";
 export type { RetryOptions } from "./retry.js";
 export { PayloadError, type Schema } from "./schema.js";

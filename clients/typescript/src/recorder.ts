@@ -21,6 +21,16 @@ export interface Entry {
   flow?: { name: string; isSealed: boolean; members: Entry[] };
 }
 
+/** An event that `capture` has kept from the database. */
+export interface CapturedEvent {
+  readonly id: string;
+  readonly queue: string;
+  readonly payload: object;
+  readonly key: string;
+  readonly headers: Record<string, unknown>;
+  readonly transactionId: string | undefined;
+}
+
 export const isPending = ({ state }: Entry) => state === "waiting" || state === "scheduled";
 
 /** Returns whether a new job replaces this one, or is its duplicate. A scheduled job is due when `run` reaches it. */
@@ -35,6 +45,18 @@ function isTwin(entry: Entry, { partition, timerKey, transactionId, uniqueUntil 
 
 export class Recorder implements Store {
   readonly entries: Entry[] = [];
+  readonly events: CapturedEvent[] = [];
+
+  async publish({ job: { queue }, bodies, named, ownHeaders }: Batch): Promise<string> {
+    const { partition: key, transactionId } = named;
+    const isSame = (one: CapturedEvent) => one.queue === queue && one.key === key && one.transactionId === transactionId;
+    const twin = transactionId && this.events.find(isSame);
+    if (twin) return twin.id;
+    const id = randomUUID();
+    const headers = JSON.parse((ownHeaders ? ownHeaders[0] : named.headers) ?? "{}");
+    this.events.push({ id, queue, payload: JSON.parse(bodies.join()), key, headers, transactionId });
+    return id;
+  }
 
   async push(batch: Batch<AnyJob>): Promise<string[]> {
     const { job, named } = batch;

@@ -62,3 +62,23 @@ export function validateAtOnce<Output>(
   const result = schema["~standard"].validate(payload);
   return isThenable(result) ? Promise.resolve(result).then(outputOf) : outputOf(result);
 }
+
+export function standardSchema(name: string, value: unknown): Schema {
+  if (typeof (value as Schema | null)?.["~standard"]?.validate === "function") return value as Schema;
+  throw new TypeError(`\`${name}\` must be a Standard Schema, such as one of Zod, Valibot or ArkType`);
+}
+
+/** Returns the schema of an array whose elements have the given one. */
+export function listOf(name: string, element: unknown): Schema {
+  const standard = standardSchema(name, element)["~standard"];
+  const validate = async (list: unknown): Promise<Result<unknown>> => {
+    const value: unknown[] = [];
+    for (const one of list as unknown[]) {
+      const result = await standard.validate(one);
+      if (result.issues) return result;
+      value.push(result.value);
+    }
+    return { value };
+  };
+  return { "~standard": { version: 1, validate } };
+}

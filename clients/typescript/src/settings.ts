@@ -53,7 +53,8 @@ const MAX_LEASE_SECONDS = 604_800;
 /** The checked options. Times are seconds. */
 export type Settings = ReturnType<typeof readSettings>;
 
-export function readSettings(options: WorkerOptions) {
+/** `events` are the settings of a subscriber, for `queen.declare_events`. */
+export function readSettings(options: WorkerOptions, events?: object) {
   knownOptions("a worker", options, OPTIONS);
   const { onError, logger = STDERR } = options;
   if (onError !== undefined && typeof onError !== "function") throw new TypeError("`onError` must be a function");
@@ -65,7 +66,7 @@ export function readSettings(options: WorkerOptions) {
   const rankedQueues = [...new Set(list("queues", options.queues ?? []).map((queue) => text("queues", queue)))];
   const queues = [...new Set([...rankedQueues, ...[...jobs.values()].map((job) => job.queue).sort()])];
   return {
-    ...{ jobs, schedules, rankedQueues, queues, onError },
+    ...{ jobs, schedules, rankedQueues, queues, onError, events },
     logger: escaping(logger),
     rates: readRates(jobs.values()),
     concurrency: count("concurrency", options.concurrency ?? 16),

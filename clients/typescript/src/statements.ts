@@ -16,6 +16,8 @@ const MESSAGE = `SELECT transaction_id, payload_text, headers,
 
 export const TAKE = `${MESSAGE} FROM queen.pop_jobs($2, $3, $5, $4, $6, $7) WHERE ${LOCK_TIMEOUT}`;
 
+export const TAKE_EVENTS = `${MESSAGE}, event FROM queen.pop_events($2, $3, $6, $5, $4) WHERE ${LOCK_TIMEOUT}`;
+
 export function messageOf(queue: string, row: Row): Message {
   const words = (row[3] as string).split(" ");
   return {
@@ -32,6 +34,7 @@ export function messageOf(queue: string, row: Row): Message {
     deliveries: Number(words[6]),
     storedAtMs: Number(words[7]),
     poppedAtMs: Number(words[8]),
+    event: row[4] ? JSON.parse(row[4]) : undefined,
   };
 }
 
@@ -48,6 +51,8 @@ export const SET_PROGRESS = `SELECT queen.set_progress($2, $3, $4::jsonb) WHERE 
 export const WAIT = "CALL queen.wait_any($1::text[], $2, $3)";
 
 export const DECLARE = `SELECT queen.declare_jobs($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
+
+export const DECLARE_EVENTS = `SELECT queen.declare_events($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
 
 export const CONFIGURE = `SELECT queen.configure($2, $3::jsonb) WHERE ${LOCK_TIMEOUT}`;
 

@@ -4,13 +4,17 @@ import { randomUUID } from "node:crypto";
 import { Attempt, Control } from "./context.js";
 import { type EnqueueOptions, recorders, type Store } from "./enqueue.js";
 import type { FlowCounts } from "./flow-state.js";
-import { count, knownOptions } from "./input.js";
+import { count, isObject, knownOptions } from "./input.js";
 import { type AnyJob, encodePayload, type Job } from "./job.js";
-import type { Envelope } from "./message.js";
-import { type Entry, isPending, Recorder } from "./recorder.js";
+import { ALL_TYPES, type Envelope } from "./message.js";
+import { type CapturedEvent, type Entry, isPending, Recorder } from "./recorder.js";
 import { type JobResult, resultOf } from "./result.js";
 import { returnedOf } from "./returned.js";
 import { validate } from "./schema.js";
+import type { Subscriber } from "./subscriber.js";
+import { DEFAULT_PARTITION } from "./unique.js";
+
+export type { CapturedEvent };
 
 /** A job that `capture` has kept from the database. */
 export interface Captured<Input = unknown> {
@@ -35,13 +39,14 @@ export interface CapturedJobs {
 }
 
 /**
- * Records the jobs that the process enqueues while `action` runs, instead of storing them. A rollback does not remove
+ * Records the jobs and `events` of the process while `action` runs, instead of storing them. A rollback does not remove
  * them. Tests that use it cannot run concurrently in one process.
  */
-export async function capture(action: () => unknown): Promise<CapturedJobs> {
+export async function capture(action: () => unknown): Promise<CapturedJobs & { events: readonly CapturedEvent[] }> {
   const store = new Recorder();
   await recording(store, action);
   return {
+    events: store.events,
     of: <Input, Output>({ name, queue }: Job<Input, Output>) =>
       store.entries
         .filter((entry) => isPending(entry) && entry.job.name === name && entry.job.queue === queue)
@@ -100,14 +105,35 @@ export async function runJob<Input, Output, Result = unknown>(
   }) as Promise<Result>;
 }
 
+/** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is passed. */
+export async function deliver(
+  { jobs, declared }: Subscriber,
+  event: object,
+  options: { key?: string; headers?: Record<string, unknown> } = {},
+): Promise<boolean> {
+  knownOptions("deliver", options, ["key", "headers"]);
+  const { key = DEFAULT_PARTITION, headers = {} } = options;
+  // These are the places where the broker looks.
+  const at = (...path: string[]) => path.reduce<unknown>((one, name) => (isObject(one) ? one[name] : undefined), event);
+  const usual = [headers["ce-type"], headers.ce_type, at("type"), at("job_type")];
+  const places = declared.typeAt.length > 0 ? [at(...declared.typeAt)] : usual;
+  const type = places.find((one): one is string => typeof one === "string" && one !== "");
+  const job = jobs.get(type ?? ALL_TYPES) ?? jobs.get(ALL_TYPES);
+  if (type && (!job || declared.ignore.includes(type))) return false;
+  if (!job) throw new TypeError("the event has no type, so it would become a dead letter");
+  const payload = declared.handlers.some(({ types, batch }) => batch && types.includes(job.name)) ? [event] : event;
+  await call(job, { id: randomUUID(), name: type ?? ALL_TYPES, key, payload, attempt: 1, correlationId: undefined, headers });
+  return true;
+}
+
 async function call(
   job: AnyJob,
-  given: Omit<Envelope, "name" | "deferrals" | "enqueuedAtMs">,
+  given: Omit<Envelope, "name" | "deferrals" | "enqueuedAtMs"> & { name?: string },
   control = new Control(),
 ): Promise<unknown> {
   if (!job.handler) throw new TypeError(`the job \`${job.name}\` has no function; pass the result of its \`handle\``);
   const stored = JSON.parse(encodePayload(given.payload));
-  const envelope = { ...given, name: job.name, deferrals: 0, enqueuedAtMs: Date.now() };
+  const envelope = { name: job.name, ...given, deferrals: 0, enqueuedAtMs: Date.now() };
   const context = new Attempt(envelope, job.queue, job.retry.attempts, control);
   return job.handler(job.schema ? await validate(job.name, job.schema, stored) : stored, context);
 }

@@ -19,8 +19,11 @@ const LAST_STATEMENT_TIME = 2;
 export class Worker {
   readonly #settings: Settings;
 
-  constructor(options: WorkerOptions) {
-    this.#settings = readSettings(options);
+  constructor(options: WorkerOptions);
+  /** @internal The worker of a subscriber. */
+  constructor(options: WorkerOptions, events: object);
+  constructor(options: WorkerOptions, events?: object) {
+    this.#settings = readSettings(options, events);
   }
 
   /**

@@ -109,6 +109,8 @@ pub(crate) struct Take<'a> {
     pub has_own_leases: bool,
     /// The [settings](QueueSetup::settings) with which the broker sets a dropped queue up again.
     pub settings: Option<&'a serde_json::Value>,
+    /// Whether the settings are a subscriber's.
+    pub reads_events: bool,
 }
 
 /// Messages whose jobs have ended, with the settlement of each.
@@ -130,6 +132,33 @@ pub(crate) struct MessageKey {
     pub lease: Uuid,
     pub offset: i64,
     pub progress: Arc<Progress>,
+    /// In a subscriber, the key stands for all events of its lease, and names the first.
+    pub event: Option<Arc<EventLease>>,
+}
+
+impl MessageKey {
+    /// Returns the other events of a batch.
+    pub fn others(&self) -> &[OtherEvent] {
+        self.event.as_ref().map_or(&[], |event| &event.others)
+    }
+}
+
+/// The column `event` of `queen.pop_events`, which explains it.
+#[derive(Debug, Deserialize)]
+pub(crate) struct EventLease {
+    #[serde(rename = "type")]
+    pub event_type: Option<String>,
+    pub key: String,
+    pub problem: Option<String>,
+    pub ids: Vec<Uuid>,
+    others: Vec<OtherEvent>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct OtherEvent {
+    pub partition_id: Uuid,
+    pub transaction_id: String,
 }
 
 /// What a worker and a handler tell each other about one delivery.
@@ -240,11 +269,16 @@ pub(crate) struct QueueSetup<'a> {
     pub dead_letter_to: Option<String>,
     /// `None` keeps the present limit.
     pub rate: Option<Rate>,
+    /// The settings of a subscriber, which replace the others.
+    pub events: Option<&'a serde_json::Value>,
 }
 
 impl QueueSetup<'_> {
-    /// Returns the argument of `queen.declare_jobs`.
+    /// Returns the argument of `queen.declare_jobs` or `queen.declare_events`.
     pub fn settings(&self) -> serde_json::Value {
+        if let Some(settings) = self.events {
+            return settings.clone();
+        }
         let positive = |number: u64| number.clamp(1, i32::MAX as u64);
         let mut settings = serde_json::json!({"attempts": positive(self.attempts.into()), "ordered": self.is_ordered});
         if let Some(name) = &self.dead_letter_to {

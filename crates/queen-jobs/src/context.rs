@@ -4,7 +4,7 @@ use crate::backend::{Database, MessageKey, Progress};
 use crate::error::Error;
 use crate::flow_counts::FlowCounts;
 use crate::headers::{COUNTS_HEADER, Headers, ID_HEADER};
-use crate::job::Job;
+use crate::job::{Job, Retry};
 use crate::returned::{Returned, storable};
 use crate::statement::{Connection, Statement};
 use serde::{Deserialize, Serialize};
@@ -45,16 +45,25 @@ impl Context {
     /// Returns a context for a test that calls a handler by itself. [`Self::complete`] and [`Self::first_time`] then do
     /// not use their connection, and [`Self::first_time`] returns true.
     pub fn for_test<J: Job>(attempt: u32) -> Self {
+        Self::without_database(J::NAME, J::QUEUE, attempt, J::retry())
+    }
+
+    /// The same for the first attempt of a subscriber's handler.
+    pub fn for_test_event(event_type: &str) -> Self {
+        Self::without_database(event_type, "", 1, Retry::default())
+    }
+
+    fn without_database(name: &str, queue: &str, attempt: u32, retry: Retry) -> Self {
         Self::new(Fields {
             database: None,
             group: String::new(),
             key: MessageKey::default(),
             job_id: Uuid::nil(),
-            job_type: J::NAME.to_owned(),
-            queue: J::QUEUE.to_owned(),
+            job_type: name.to_owned(),
+            queue: queue.to_owned(),
             correlation_id: None,
             attempt,
-            max_attempts: J::retry().max_attempts(),
+            max_attempts: retry.max_attempts(),
             deferrals: 0,
             keeps_result: false,
             headers: Headers::new(),
@@ -69,9 +78,14 @@ impl Context {
         self.0.job_id
     }
 
-    /// Returns the name of the job type. It is empty if the message is not a job.
+    /// Returns the name of the job type, or an event's type. It is empty if the message is not a job.
     pub fn job_type(&self) -> &str {
         &self.0.job_type
+    }
+
+    /// Returns the key of a subscriber's event. For a batch, the context describes the first event.
+    pub fn key(&self) -> Option<&str> {
+        self.0.key.event.as_ref().map(|event| event.key.as_str())
     }
 
     /// Returns the queue of the job.
@@ -157,8 +171,13 @@ impl Context {
     async fn acknowledge(&self, mut connection: impl Connection, result: Option<Returned>) -> Result<(), Error> {
         if self.0.database.is_some() {
             let MessageKey { message_id, partition_id, transaction_id, lease, .. } = self.0.key.clone();
-            let statement =
-                Statement::Complete { message_id, partition_id, transaction_id, lease, result: result.clone() };
+            let statement = match self.0.key.others().len() {
+                0 => Statement::Complete { message_id, partition_id, transaction_id, lease, result: result.clone() },
+                _ if result.is_some() => {
+                    return Err(Error::Configuration("a batch of events cannot have a result".to_owned()));
+                }
+                others => Statement::CompleteEvents { lease, events: 1 + others },
+            };
             if connection.run(statement).await? != "true" {
                 return Err(Error::LeaseLost);
             }
@@ -197,12 +216,20 @@ impl Context {
     /// a person replays a job that was done.
     ///
     /// # Errors
-    /// Returns an error if the database refuses the statement.
+    /// Returns an error if the database refuses the statement, or if only some events of a batch are new. They then come
+    /// again one by one.
     pub async fn first_time(&self, mut connection: impl Connection) -> Result<bool, Error> {
         if self.0.database.is_none() {
             return Ok(true);
         }
         let Fields { key, headers, job_type, group, .. } = &*self.0;
+        if let Some(event) = &key.event {
+            return match connection.run(Statement::CountNew { group: group.clone(), ids: event.ids.clone() }).await? {
+                new if new == "0" => Ok(false),
+                new if new == event.ids.len().to_string() => Ok(true),
+                _ => Err(Error::Database("some events of the batch were handled before".into())),
+            };
+        }
         // A replayed job is a new message, whose header names the first one. In other messages, the header is the user's.
         let is_replay = ["dlq:", "repair:"].iter().any(|prefix| key.transaction_id.starts_with(prefix));
         let original = headers.get("x-causation-id").filter(|_| is_replay).and_then(|id| id.as_str()?.parse().ok());

@@ -2,7 +2,6 @@
 
 use crate::context::Context;
 use crate::error::JobError;
-use crate::job::Job;
 use crate::result::KeepResult;
 use crate::returned::Returned;
 use futures_util::future::BoxFuture;
@@ -102,7 +101,6 @@ macro_rules! implement_handler {
     ($($argument:ident)*) => {
         impl<J, F, R, O, $($argument,)*> Handler<J, ($($argument,)*), O> for F
         where
-            J: Job,
             F: Fn(J, $($argument),*) -> R + Send + Sync + 'static,
             R: Future<Output = Result<O, JobError>> + Send + 'static,
             $($argument: Argument,)*

@@ -26,6 +26,7 @@ mod log;
 mod memory;
 mod panic;
 mod policy;
+mod publish;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 mod push_item;
 #[cfg(feature = "queuey")]
@@ -69,7 +70,8 @@ pub use job::{Job, Priority, Retry};
 pub use job_outcome::JobOutcome;
 pub use job_state::{JobState, job_state};
 pub use memory::{AttemptLog, MemoryBackend};
+pub use publish::{PublishOptions, publish, publish_with};
 pub use result::{JobResult, KeepResult, ResultOf, ResultState};
 pub use signal::stop_signal;
 pub use statement::Connection;
-pub use worker::{DeadLetter, Stats, Worker, declare};
+pub use worker::{DeadLetter, EventTypes, Stats, Subscriber, Worker, declare};

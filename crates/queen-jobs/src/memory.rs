@@ -390,7 +390,9 @@ impl MemoryBackend {
                 queues.record(&job).error = Some(death.reason.clone());
                 queues.end(&job, JobOutcome::Dead);
             }
-            Settlement::CompletedByHandler => queues.waiting.push(Stored { due: now, ..job }),
+            Settlement::CompletedByHandler | Settlement::Split { .. } => {
+                queues.waiting.push(Stored { due: now, ..job })
+            }
             Settlement::Released { after } | Settlement::LeftToOthers { after, .. } => {
                 queues.waiting.push(Stored { due: due(after), is_deferred: true, ..job })
             }

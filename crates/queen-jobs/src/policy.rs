@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
     Returned(Result<(), JobError>),
     /// The message is not a job.
     MalformedEnvelope,
+    /// No handler can get the event.
+    Unreadable(String),
     /// The worker has no handler for the job type.
     NoHandler(String),
     /// The payload does not have the form of the job type.
@@ -44,6 +46,8 @@ pub(crate) enum Settlement {
     Retried { after: Duration, error: String, job: String, traceback: Option<String> },
     /// The job waits, and no attempt is counted.
     Deferred { after: Duration, reason: String },
+    /// A batch has failed. That is no failure of any event: they come again one by one.
+    Split { error: String },
     /// The job comes again after the pause, as if it had not been delivered.
     Released { after: Duration },
     /// The same for a job that this worker cannot run.
@@ -62,6 +66,16 @@ impl Settlement {
             name.clone_into(job);
         }
         self
+    }
+
+    /// Returns the result for several events.
+    pub fn for_batch(self) -> Self {
+        match self {
+            Self::Retried { error, .. } => Self::Split { error },
+            Self::Dead(death) => Self::Split { error: death.reason_without_payload().to_owned() },
+            Self::LeftToOthers { reason, .. } => Self::Split { error: reason.to_owned() },
+            other => other,
+        }
     }
 
     /// Returns what has this effect in a queue of the mode.
@@ -141,6 +155,7 @@ pub(crate) fn settle(outcome: Outcome, attempt: u32, retry: &Retry, random: f64)
         Outcome::Undecodable(error) => {
             Settlement::Dead(Death::new("malformed", "decode_error", format!("decode error: {error}")))
         }
+        Outcome::Unreadable(problem) => Settlement::Dead(Death::new("malformed", "unreadable_event", problem)),
         Outcome::MalformedEnvelope => {
             Settlement::Dead(Death::new("malformed", "malformed_envelope", "malformed envelope".to_owned()))
         }

@@ -102,6 +102,7 @@ impl Backend for QueenBackend {
         let database = (self.connect)();
         for queue in queues {
             let setup = QueueSetup {
+                events: None,
                 queue: &queue.name,
                 group: GROUP,
                 attempts: queue.retry.max_attempts.max(5),
@@ -194,6 +195,7 @@ impl Consumer {
                 permits.push(permit);
             }
             let request = Take {
+                reads_events: false,
                 queue: &self.queue,
                 group: GROUP,
                 places: permits.len(),

@@ -15,7 +15,7 @@ use crate::backend::{
 use crate::error::Error;
 use crate::policy::Mode;
 use crate::statement::{Claimant, Connection, Statement};
-use acknowledgment::{Acknowledgment, acknowledgment, text};
+use acknowledgment::{Acknowledgment, acknowledgment, of_others, text};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -90,6 +90,9 @@ SELECT json_build_object('lease', r.lease_id, 'partition_id', r.partition_id, 'f
 const DECLARE: &str =
     "SELECT queen.declare_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
 
+const DECLARE_EVENTS: &str =
+    "SELECT queen.declare_events($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
+
 const CONFIGURE: &str = "SELECT queen.configure($1::json ->> 'queue', ($1::json ->> 'options')::jsonb)::text";
 
 /// The result of [`DECLARE`].
@@ -154,7 +157,7 @@ impl<D: Driver> Backend for D {
                 "group": request.group, "queue": request.queue, "places": request.places.min(i32::MAX as usize),
                 "lease": request.lease.as_secs(), "ownLeases": request.has_own_leases, "settings": request.settings,
             });
-            let rows = self.query(Line::Taking, &take_statement(), &argument.to_string()).await?;
+            let rows = self.query(Line::Taking, &take_statement(request.reads_events), &argument.to_string()).await?;
             rows.iter().map(|row| read_message(row)).collect()
         })
     }
@@ -163,7 +166,8 @@ impl<D: Driver> Backend for D {
         Box::pin(async move {
             let (whole, single): (Vec<_>, Vec<_>) = (0..settling.settlements.len())
                 .partition(|&n| settling.completed_leases.contains(&settling.settlements[n].0.lease));
-            let acknowledgments: Vec<_> = single.iter().map(|&n| acknowledgment(&settling.settlements[n])).collect();
+            let named = || single.iter().map(|&n| &settling.settlements[n]);
+            let acknowledgments: Vec<_> = named().map(acknowledgment).chain(named().flat_map(of_others)).collect();
             let sql = match (whole.is_empty(), single.is_empty()) {
                 (true, _) => SETTLE.to_owned(),
                 (false, true) => COMPLETE_LEASES.to_owned(),
@@ -216,7 +220,8 @@ impl<D: Driver> Backend for D {
         Box::pin(async move {
             let settings = setup.settings();
             let argument = json!({"queue": setup.queue, "group": setup.group, "settings": settings}).to_string();
-            let rows = self.query(Line::Settling, DECLARE, &argument).await?;
+            let sql = if setup.events.is_some() { DECLARE_EVENTS } else { DECLARE };
+            let rows = self.query(Line::Settling, sql, &argument).await?;
             let Declared { mode, notes, changes } = serde_json::from_str(&rows.concat()).map_err(broken)?;
             let mode = if mode == "parallel" { Mode::Parallel } else { Mode::Ordered };
             if let Some(changes) = changes {

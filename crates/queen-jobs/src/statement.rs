@@ -45,6 +45,15 @@ pub enum Statement {
         group: String,
         message_id: Uuid,
     },
+    CompleteEvents {
+        lease: Uuid,
+        events: usize,
+    },
+    /// [`Self::FirstTime`] for the events of a lease. The result is the number of new ones.
+    CountNew {
+        group: String,
+        ids: Vec<Uuid>,
+    },
     Cancel {
         queue: String,
         message_id: Uuid,

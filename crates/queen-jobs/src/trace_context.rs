@@ -57,7 +57,7 @@ pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, headers: O
 
 pub(crate) fn end_attempt(span: &Span, settlement: &Settlement) {
     match settlement {
-        Settlement::Retried { .. } => fail(span, "retryable".to_owned()),
+        Settlement::Retried { .. } | Settlement::Split { .. } => fail(span, "retryable".to_owned()),
         Settlement::Dead(death) => fail(span, death.code.to_owned()),
         _ => {}
     }

@@ -14,6 +14,7 @@ pub(crate) mod run_all;
 mod settle;
 pub(crate) mod setup;
 mod start;
+mod subscriber;
 mod turns;
 
 use crate::attempt_result::Attempt;
@@ -38,7 +39,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+pub use subscriber::{EventTypes, Subscriber};
 
+/// Stands for all events without another handler.
+const ALL_TYPES: &str = "*";
 /// The longest lease that the broker accepts: a week.
 const MAX_LEASE_SECONDS: u64 = 604_800;
 
@@ -86,6 +90,8 @@ pub struct Worker {
     is_ordered: bool,
     keep_finished: Option<Duration>,
     rates: BTreeMap<String, Rate>,
+    /// The settings of a subscriber, for `queen.declare_events`.
+    events: Option<serde_json::Value>,
 }
 
 type AttemptHook = Box<dyn Fn(&Attempt) + Send + Sync>;
@@ -100,11 +106,38 @@ type MissingState = Box<dyn Fn(&States) -> Option<&'static str> + Send + Sync>;
 
 /// A job type that the worker can handle.
 struct JobType {
-    queue: &'static str,
+    /// `None` for the handler of a subscriber.
+    queue: Option<&'static str>,
     retry: Retry,
     run: Run,
     keeps_result: bool,
     missing_state: MissingState,
+}
+
+impl JobType {
+    fn new<J: Send + 'static, Arguments>(
+        queue: Option<&'static str>,
+        retry: Retry,
+        handler: Arc<impl Handler<J, Arguments>>,
+        decode: impl Fn(&Envelope) -> Result<J, serde_json::Error> + Send + Sync + 'static,
+    ) -> Self {
+        let for_check = handler.clone();
+        // The worker has checked before it started that no state is missing.
+        let missing = || Box::pin(async { Err(JobError::fatal("the worker lacks a state")) }) as HandlerFuture;
+        let run: Run = Box::new(move |envelope, context, shared| {
+            let job = decode(envelope)?;
+            if !hooks::are_around_attempts() {
+                return Ok(handler.call(job, context, &shared.worker.states).unwrap_or_else(missing));
+            }
+            // A closure can work before it returns its future, and that must happen inside of the hooks, too.
+            let (handler, context, shared) = (handler.clone(), context.clone(), shared.clone());
+            Ok(Box::pin(
+                async move { handler.call(job, &context, &shared.worker.states).unwrap_or_else(missing).await },
+            ))
+        });
+        let missing_state = Box::new(move |states: &States| for_check.missing_state(states));
+        Self { queue, retry, run, keeps_result: false, missing_state }
+    }
 }
 
 enum DeadLetterCopies {
@@ -156,28 +189,15 @@ impl Worker {
             is_ordered: false,
             keep_finished: None,
             rates: BTreeMap::new(),
+            events: None,
         }
     }
 
     /// Adds the handler for a job type, and the queue of this type.
     pub fn handle<J: Job, Arguments>(mut self, handler: impl Handler<J, Arguments>) -> Self {
-        let handler = Arc::new(handler);
-        let (for_check, warned) = (handler.clone(), Warned::new());
-        // The worker has checked before it started that no state is missing.
-        let missing = || Box::pin(async { Err(JobError::fatal("the worker lacks a state")) }) as HandlerFuture;
-        let run: Run = Box::new(move |envelope, context, shared| {
-            let job: J = arguments::decode(envelope, &warned)?;
-            if !hooks::are_around_attempts() {
-                return Ok(handler.call(job, context, &shared.worker.states).unwrap_or_else(missing));
-            }
-            // A closure can work before it returns its future, and that must happen inside of the hooks, too.
-            let (handler, context, shared) = (handler.clone(), context.clone(), shared.clone());
-            Ok(Box::pin(
-                async move { handler.call(job, &context, &shared.worker.states).unwrap_or_else(missing).await },
-            ))
-        });
-        let missing_state = Box::new(move |states: &States| for_check.missing_state(states));
-        let job_type = JobType { queue: J::QUEUE, retry: J::retry(), run, keeps_result: false, missing_state };
+        let warned = Warned::new();
+        let decode = move |envelope: &Envelope| arguments::decode(envelope, &warned);
+        let job_type = JobType::new(Some(J::QUEUE), J::retry(), Arc::new(handler), decode);
         if self.handlers.insert(J::NAME, job_type).is_some() {
             self.mistake.get_or_insert(format!("two handlers for the job type `{}`", J::NAME));
         }
@@ -264,13 +284,17 @@ impl Worker {
     /// workers, and stays until one sets 0 jobs. If workers differ, the limit that has started last holds, as long as
     /// one of its workers runs.
     pub fn rate_limit(mut self, queue: impl Into<String>, jobs: u32, period: Duration) -> Self {
+        self.check_period(period);
+        self.rates.insert(queue.into(), Rate { jobs, period });
+        self
+    }
+
+    fn check_period(&mut self, period: Duration) {
         if period.is_zero() || period.subsec_nanos() > 0 || period > MAX_PAUSE {
             let mistake =
                 format!("the period of a rate limit must be a positive number of whole seconds, not {period:?}");
             self.mistake.get_or_insert(mistake);
         }
-        self.rates.insert(queue.into(), Rate { jobs, period });
-        self
     }
 
     /// Sets the longest time of one attempt. By default, there is no limit. The worker drops the handler's future at its
@@ -413,6 +437,10 @@ impl Worker {
         }
     }
 
+    fn handler(&self, name: &str) -> Option<&JobType> {
+        self.handlers.get(name).or_else(|| self.handlers.get(ALL_TYPES).filter(|_| self.events.is_some()))
+    }
+
     fn job_types(&self) -> Vec<&'static str> {
         let mut names: Vec<_> = self.handlers.keys().copied().collect();
         names.sort_unstable();
@@ -422,7 +450,7 @@ impl Worker {
     /// Returns the ranked queues, and then the others.
     fn all_queues(&self) -> Vec<String> {
         let mut queues = self.queues.clone();
-        let mut others: Vec<_> = self.handlers.values().map(|one| one.queue.to_owned()).collect();
+        let mut others: Vec<_> = self.handlers.values().filter_map(|one| one.queue.map(str::to_owned)).collect();
         others.sort();
         for queue in others {
             if !queues.contains(&queue) {
@@ -438,6 +466,9 @@ impl Worker {
             (Some(mistake), _) => mistake.clone(),
             (None, Some((name, state))) => {
                 format!("the handler for `{name}` needs the state {state}; add it with Worker::state")
+            }
+            _ if self.events.is_some() && self.has_options_of_jobs() => {
+                "the worker of a subscriber has no jobs, no other queues and no options of its queue; set order and rate on the Subscriber".to_owned()
             }
             _ if self.all_queues().is_empty() => "the worker has no handler; add one with Worker::handle".to_owned(),
             _ => match self.rates.keys().find(|queue| !self.all_queues().contains(queue)) {

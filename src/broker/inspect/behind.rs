@@ -8,6 +8,7 @@ use crate::tables::rate_window::Window;
 use crate::tables::subscription::Subscription;
 use crate::tables::{cursor, delivery};
 use queen_core::delivery::behind::{SILENCE, Signs};
+use queen_core::options::QueueOptions;
 use queen_core::rate_limit::RateLimit;
 
 /// Maximum number of partitions that are searched for the open transaction of a consumer.
@@ -35,14 +36,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    pub fn add(
-        &mut self,
-        tables: &Tables,
-        queue: &Queue,
-        group: &Subscription,
-        stored: &mut StoredRange,
-        progress: &GroupProgress,
-    ) {
+    pub fn add(&mut self, tables: &Tables, options: &QueueOptions, stored: &mut StoredRange, progress: &GroupProgress) {
         let due = progress.due;
         self.processing += progress.processing;
         self.in_parallel += if due.is_ordered { 0 } else { progress.processing };
@@ -56,7 +50,7 @@ impl Backlog {
         self.resting += due.resting;
         if due.is_ordered {
             self.behind_pause += if due.resting > 0 { due.messages } else { 0 };
-        } else if (1..=progress.processing).contains(&group.options(queue).concurrency_limits().partition.into()) {
+        } else if (1..=progress.processing).contains(&options.concurrency_limits().partition.into()) {
             self.in_full_partitions += due.messages;
         }
         let delay = i64::from(queue.options.hold_seconds()) * 1_000_000;

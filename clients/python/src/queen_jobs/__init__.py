@@ -3,12 +3,14 @@
 from . import hooks
 from .context import Context, LeaseLostError, current_job
 from .enqueue import cancel, job_state
+from .events import publish
 from .flow import flow_state, seal_flow
 from .flow_counts import FlowCounts, FlowState
 from .job import Job, job
 from .places import StuckError
 from .policy import Deferred, Fatal, JobError, Retry
 from .result import JobResult, NoResultError, job_result, wait_job
+from .subscriber import Subscriber
 from .worker import Worker
 
 __all__ = [
@@ -24,6 +26,7 @@ __all__ = [
     "NoResultError",
     "Retry",
     "StuckError",
+    "Subscriber",
     "Worker",
     "cancel",
     "current_job",
@@ -32,6 +35,7 @@ __all__ = [
     "job",
     "job_result",
     "job_state",
+    "publish",
     "seal_flow",
     "wait_job",
 ]

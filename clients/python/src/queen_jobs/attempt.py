@@ -85,6 +85,8 @@ class Attempts:
                 settlement = job.settle_failure(context, error)
             else:
                 settlement = settle(error, context.attempt, Retry(attempts=self._worker.attempts))
+        if context.is_batch:
+            settlement = settlement.for_batch()
         try:
             if not await self._announce(held, job, settlement, error, began):
                 return None
@@ -153,7 +155,8 @@ class Attempts:
         if context.is_completed or held.is_interrupted:
             return
         context.should_stop = context.has_timed_out = True
-        held.verdict = verdict = job.settle_failure(context, error)
+        failure = job.settle_failure(context, error)
+        held.verdict = verdict = failure.for_batch() if context.is_batch else failure
 
         async def announce() -> None:
             is_announced = await self._announce(held, job, verdict, error, held.overdue_at - limit)
@@ -216,7 +219,7 @@ def final_result(context: Context, returned: list[object]) -> KeptResult | None:
 def _outcome(settlement: Settlement) -> hooks.Outcome:
     if settlement.status == "completed" or settlement is COMPLETED_BY_FUNCTION:
         return "done"
-    if settlement.status == "failed":
+    if settlement.status == "failed" or settlement.splits_batch:
         return "dead" if settlement.dead else "retry"
     return "deferred" if settlement.status == "retry" else "given_back"
 

@@ -16,6 +16,7 @@ import psycopg
 from .job import Job
 from .places import StuckError
 from .reload import is_supervised, supervise
+from .team import run_together, subscribers_among, workers_of
 from .worker import Worker
 
 EXIT_TIME = 5.0
@@ -27,8 +28,8 @@ SHARED_OPTIONS = ("group", "ordered", "unknown_jobs_wait", "timeout", "until_emp
 DECLARE_HELP = "set up the queues and rate limits, check the schedules, and exit; needs the role queen_admin"
 
 
-def serve(worker: Worker, database: str, *, reload: bool = False, declare: bool = False) -> None:
-    """Run a worker until the process is told to stop, and log to standard error unless logging is set up.
+def serve(worker: Worker | Sequence[Worker], database: str, *, reload: bool = False, declare: bool = False) -> None:
+    """Run workers until the process is told to stop, and log to standard error unless logging is set up.
 
     With `reload`, the command runs in a child process, which starts again when a Python file below the current folder
     changes. With `declare`, it only sets up the queues and checks the schedules.
@@ -37,13 +38,17 @@ def serve(worker: Worker, database: str, *, reload: bool = False, declare: bool 
     if not logger.hasHandlers():
         logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
         logging.getLogger().handlers[-1].addFilter(_is_not_printed_yet)
+    workers = worker if isinstance(worker, Sequence) else [worker]
     if declare:
-        asyncio.run(_declare(worker, database))
-        logger.info("the queues are set up: %s", ", ".join(worker.queues))
+        for one in workers:
+            asyncio.run(_declare(one, database))
+            logger.info("the queues are set up: %s", ", ".join(one.queues))
     elif reload and not is_supervised():
         supervise()
+    elif len(workers) == 1:
+        workers[0].run(database)
     else:
-        worker.run(database)
+        run_together(workers, database)
 
 
 def _is_not_printed_yet(record: logging.LogRecord) -> bool:
@@ -73,7 +78,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = vars(parser.parse_args(arguments))
     modules, reload, level = options.pop("modules"), options.pop("reload"), options.pop("log_level", None)
     database, declare = options.pop("database", None), options.pop("declare")
-    jobs, queues = _find_jobs(parser, modules)
+    members = [member for name in modules for member in _members(parser, name)]
+    jobs, queues = _find_jobs(parser, members)
     # After the imports, which may have read a file with the environment.
     database = database or os.environ.get("DATABASE_URL", "").strip()
     if not database:
@@ -81,9 +87,13 @@ def main(arguments: Sequence[str] | None = None) -> None:
     if level:
         logging.getLogger("queen_jobs").setLevel(level)
     try:
-        worker = Worker(*jobs, command_defaults=True, **options)
-        worker.queues += sorted(queues.difference(worker.queues))
-        serve(worker, database, reload=reload, declare=declare)
+        workers = workers_of(subscribers_among(members), options, has_jobs=bool(jobs))
+        if jobs:
+            workers.append(worker := Worker(*jobs, command_defaults=True, **{"convert": True, **options}))
+            worker.queues += sorted(queues.difference(worker.queues))
+        elif "queues" in options:
+            parser.error("--queue applies to jobs, but the command runs only subscribers")
+        serve(workers, database, reload=reload, declare=declare)
     except (psycopg.Error, ValueError) as error:
         sys.exit("\n".join([f"error: {error}".strip(), *getattr(error, "__notes__", ())]))
     except StuckError as error:
@@ -111,19 +121,19 @@ def _parser() -> argparse.ArgumentParser:
     """Return the parser. The options that are not given keep the defaults of `Worker`."""
     parser = argparse.ArgumentParser(
         prog="python -m queen_jobs",
-        description="Run the jobs of Python modules until SIGINT or SIGTERM.",
+        description="Run the jobs and subscribers of Python modules until SIGINT or SIGTERM.",
         argument_default=argparse.SUPPRESS,
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add("modules", nargs="+", metavar="MODULE[:JOB]", help="run all jobs of this module, such as app.jobs, or one")
+    add("modules", nargs="+", metavar="MODULE[:JOB]", help="run all that a module such as app.jobs has, or one")
     add("--database", metavar="URL", help="connect to this database (default: $DATABASE_URL)")
     add("--concurrency", type=int, metavar="N", help="run so many jobs at once (default: 16)")
     add("--queue", dest="queues", action="append", metavar="NAME", help="ask this queue before the others; repeatable")
     add("--lease", type=int, metavar="SECONDS", help="let others have a dead worker's jobs after this (default: 60)")
     add("--grace", type=_seconds, metavar="SECONDS", help="wait so long for running jobs at a stop (default: 30)")
     add("--keep-finished", type=_seconds, metavar="SECONDS", help="keep finished jobs so long (new queues: 7 days)")
-    add("--no-convert", dest="convert", action="store_false", default=True, help="pass arguments as plain JSON values")
+    add("--no-convert", dest="convert", action="store_false", help="pass arguments as plain JSON values")
     add_shared_options(parser)
     add("--reload", action="store_true", default=False, help="start again when a Python file changes")
     add("--declare", action="store_true", default=False, help=DECLARE_HELP)
@@ -156,32 +166,34 @@ def _seconds(text: str) -> float:
     raise argparse.ArgumentTypeError(f"expected a number of seconds such as 30 or 0.5, but got {text!r}")
 
 
-def _find_jobs(parser: argparse.ArgumentParser, names: Sequence[str]) -> tuple[list[Job[..., Any]], set[str]]:
-    """Import the modules, and return the jobs that they define or import, and their queues.
+def _members(parser: argparse.ArgumentParser, name: str) -> list[Any]:
+    """Import a module, and return the jobs and subscribers that it defines or imports."""
+    module_name, _, only = name.partition(":")
+    if module_name.endswith(".py") or not all(part and "/" not in part for part in module_name.split(".")):
+        parser.error(f"expected the name of a module such as app.jobs, but got {module_name!r}")
+    try:
+        module = importlib.import_module(module_name)
+    except ModuleNotFoundError as error:
+        # If the module exists and lacks another one, the traceback helps.
+        if not f"{module_name}.".startswith(f"{error.name}."):
+            raise
+        parser.error(f"there is no module {module_name} in {os.getcwd()} or among the installed packages")
+    named = [value for key, value in vars(module).items() if only in ("", key)]
+    # `isinstance` would wake lazy objects, such as Django's settings.
+    members = [value for value in named if issubclass(type(value), Job)] + subscribers_among(named)
+    if not members:
+        advice = "mark a function with @job(QUEUE), or create a Subscriber"
+        parser.error(f"the module {module_name} has no job{only and f' {only}'}; {advice}")
+    return members
 
-    With `with_options(queue=…)`, one job can have several queues.
-    """
+
+def _find_jobs(parser: argparse.ArgumentParser, members: Sequence[Any]) -> tuple[list[Job[..., Any]], set[str]]:
+    """Return each job once, and their queues. With `with_options(queue=…)`, one job can have several."""
     found: dict[str, Job[..., Any]] = {}
-    queues: set[str] = set()
-    for name in names:
-        module_name, _, only = name.partition(":")
-        if module_name.endswith(".py") or not all(part and "/" not in part for part in module_name.split(".")):
-            parser.error(f"expected the name of a module such as app.jobs, but got {module_name!r}")
-        try:
-            module = importlib.import_module(module_name)
-        except ModuleNotFoundError as error:
-            # If the module exists and lacks another one, the traceback helps.
-            if not f"{module_name}.".startswith(f"{error.name}."):
-                raise
-            parser.error(f"there is no module {module_name} in {os.getcwd()} or among the installed packages")
-        # `isinstance` would wake lazy objects, such as Django's settings.
-        jobs = [value for key, value in vars(module).items() if issubclass(type(value), Job) and only in ("", key)]
-        if not jobs:
-            parser.error(f"the module {module_name} has no job{only and f' {only}'}; mark a function with @job(QUEUE)")
-        for job in jobs:
-            first = found.setdefault(job.name, job)
-            if first.function is not job.function:
-                places = " and ".join(f"{one.__module__}.{one.function.__name__}" for one in (first, job))
-                parser.error(f"{places} are both the job `{job.name}`; give one of them @job(…, name=…)")
-            queues.add(job.queue)
-    return list(found.values()), queues
+    jobs = [member for member in members if isinstance(member, Job)]
+    for job in jobs:
+        first = found.setdefault(job.name, job)
+        if first.function is not job.function:
+            places = " and ".join(f"{one.__module__}.{one.function.__name__}" for one in (first, job))
+            parser.error(f"{places} are both the job `{job.name}`; give one of them @job(…, name=…)")
+    return list(found.values()), {job.queue for job in jobs}

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from types import NoneType
 from typing import Any, overload
 from uuid import UUID, uuid4
@@ -12,9 +13,10 @@ from uuid import UUID, uuid4
 from .connections import AsyncConnection, Connection, driver_of
 from .database import Message
 from .encode import encode
+from .event_lease import COMPLETE_BATCH, COUNT_NEW, EventLease
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowCounts, read_counts
 from .kept_value import MAX_BYTES, KeptResult, to_json, with_result
-from .policy import DONE
+from .policy import DONE, JobError
 
 COMPLETE = """
 SELECT (a.success AND NOT a.noop)::text
@@ -81,7 +83,7 @@ class Context:
     """An attempt to run a job. `current_job` returns that of the running function."""
 
     job_type: str | None = None
-    """The name of the job. `None` if the message is not a job."""
+    """The name of the job, or the type of the event. `None` if the message is not a job."""
     payload: Any = None
     """The arguments of the job. If the message is not a job, the text of the message."""
     job_id: UUID = field(default_factory=uuid4)
@@ -112,6 +114,14 @@ class Context:
     """What `complete` has stored."""
     progress_json: str | None = field(default=None, repr=False)
     """The last `progress` of this attempt."""
+    key: str | None = None
+    """In a subscriber, the key of the event. For a batch, the context describes the first event."""
+    events: EventLease | None = field(default=None, repr=False)
+
+    @property
+    def is_batch(self) -> bool:
+        """Whether a subscriber's handler has got several events."""
+        return bool(self.events and self.events.others)
 
     @property
     def is_last_attempt(self) -> bool:
@@ -166,6 +176,11 @@ class Context:
         if not self.message:
             return driver.answer(lambda: check(True))
         message = self.message
+        if self.events and self.is_batch:
+            if kept:
+                raise ValueError("a batch of events cannot have a result")
+            batch = {"lease_id": message.lease_id, "events": len(self.events.ids)}
+            return driver.fetch(COMPLETE_BATCH, encode(batch), check)
         argument = {**_address(message), "lease_id": message.lease_id}
         if kept is None and self.progress_json is None:
             return driver.fetch(COMPLETE, encode(argument), check)
@@ -180,11 +195,15 @@ class Context:
     def first_time(self, connection: Connection | AsyncConnection) -> Awaitable[bool] | bool:
         """Return whether no committed transaction has called this for the job in this consumer group before.
 
-        Returns false also if a person replays a job that was done. Outside of a worker, returns true.
+        Returns false also if a person replays a job that was done. Outside of a worker, returns true. If only some
+        events of a batch are new, it raises a `JobError`, so that they come again one by one.
         """
         driver = driver_of(connection, "Context.first_time")
         if not self.message:
             answer = driver.answer(lambda: True)
+        elif self.events:
+            events = {"ids": self.events.ids, "consumer_group": self.group}
+            answer = driver.fetch(COUNT_NEW, encode(events), partial(_are_all_new, len(self.events.ids)))
         else:
             argument = {"consumer": self.job_type, "message_id": _first_id(self.message), "consumer_group": self.group}
             answer = driver.fetch(FIRST_TIME, encode(argument), bool)
@@ -204,6 +223,12 @@ class Context:
             return driver.answer(lambda: None)
         argument = {**_address(self.message), "note": text, "consumer_group": self.group}
         return driver.fetch(NOTE, encode(argument), lambda _: None)
+
+
+def _are_all_new(events: int, new: int) -> bool:
+    if 0 < new < events:
+        raise JobError("some events of the batch were handled before")
+    return new > 0
 
 
 def _address(message: Message) -> dict[str, object]:

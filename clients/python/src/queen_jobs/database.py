@@ -25,6 +25,10 @@ _POP_ARGUMENTS = "%(queue)s, %(group)s, %(places)s, %(lease)s, %(own_leases)s, %
 
 TAKE = f"{_MESSAGE} FROM queen.pop_jobs({_POP_ARGUMENTS}) WHERE {_LOCK_TIMEOUT}"
 
+TAKE_EVENTS = f"""{_MESSAGE}, event::text
+  FROM queen.pop_events(%(queue)s, %(group)s, %(settings)s, %(places)s, %(lease)s), (SELECT %(queue)s::text) q (queue)
+ WHERE {_LOCK_TIMEOUT}"""
+
 SETTLE = f"SELECT index FROM queen.ack_batch(%(items)s::json, %(group)s) WHERE NOT success AND {_LOCK_TIMEOUT}"
 
 SET_PROGRESS = f"""
@@ -39,6 +43,8 @@ SELECT lease_id, partition_id, first_offset, last_offset FROM queen.renew_leases
 WAIT = "CALL queen.wait_any(%(queues)s::text[], %(group)s, %(milliseconds)s)"
 
 DECLARE = f"SELECT queen.declare_jobs(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
+
+DECLARE_EVENTS = f"SELECT queen.declare_events(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
 
 CONFIGURE = f"SELECT queen.configure(%(queue)s, %(options)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
 

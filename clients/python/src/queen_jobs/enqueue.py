@@ -89,6 +89,9 @@ class Recorder(Protocol):
     def push(self, job: Any, argument: str) -> list[UUID]:
         """Do what `PUSH` does."""
 
+    def publish(self, argument: str) -> UUID:
+        """Do what `PUSH` does with an event."""
+
     def cancel(self, queue: str, job_id: UUID) -> Cancelled:
         """Do what `CANCEL` does."""
 
@@ -285,12 +288,14 @@ def push(
             warn_of_other_type(job.name)
         return convert([UUID(job_id) for job_id in result[0]])
 
+    result = DETAILS if lacks_zone or is_unique or len(payloads) != 1 else ONE_ID
+    return driver.fetch(push_statement(result, argument), argument, read)
+
+
+def push_statement(result: str, argument: str) -> str:
+    """Return `PUSH` for this argument."""
     # Escapes suit every client encoding, but take up to three times the bytes. `jsonb` turns them into characters.
-    conversion = "::jsonb::text" if "\\u" in argument else ""
-    statement = PUSH.format(
-        result=DETAILS if lacks_zone or is_unique or len(payloads) != 1 else ONE_ID, conversion=conversion
-    )
-    return driver.fetch(statement, argument, read)
+    return PUSH.format(result=result, conversion="::jsonb::text" if "\\u" in argument else "")
 
 
 @overload

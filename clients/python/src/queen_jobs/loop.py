@@ -5,7 +5,6 @@ worker. The names that are imported with `as` are here for programs that import 
 """
 
 import asyncio
-import json
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
@@ -14,8 +13,8 @@ from typing import Any
 
 import psycopg
 
-from .context import Context, read_job
-from .database import HAS_WORK, RETRY_PAUSE, TAKE, WAIT, Message
+from .context import Context
+from .database import HAS_WORK, RETRY_PAUSE, TAKE, TAKE_EVENTS, WAIT, Message
 from .keep import Kept
 from .leases import Held, Leases
 from .places import MAX_UNSETTLED as MAX_UNSETTLED
@@ -26,6 +25,7 @@ from .policy import GIVEN_BACK as GIVEN_BACK
 from .policy import Settlement as Settlement
 from .presence import Reporter
 from .progress import ProgressSender
+from .rows import events_of, job_of
 from .settler import Settler
 from .turns import Turns
 from .unknown import UnknownJobs
@@ -109,7 +109,7 @@ class Taker:
         arguments = {"queue": queue, "group": self.worker.group, "lease": self.worker.lease, "places": free}
         arguments |= {"own_leases": self.places.has_own_leases, "settings": self.worker.queue_settings.get(queue)}
         try:
-            rows = await self.connection.fetch(TAKE, arguments)
+            rows = await self.connection.fetch(TAKE_EVENTS if self.worker.reads_events else TAKE, arguments)
         except psycopg.Error as error:
             logger.warning("cannot read the queue `%s`: %s", queue, explain(error))
             failed = [queue] if is_lasting(error) or self.connection.is_open else self.worker.queues
@@ -148,13 +148,8 @@ class Taker:
             self.is_waiting = False
 
     def read(self, row: tuple[Any, ...]) -> tuple[Message, Context]:
-        """Read a row of a pop. What Python cannot read, such as a number of 5000 digits, is no job."""
-        try:
-            message = Message._make((*row[:7], row[7] and json.loads(row[7]), *row[8:]))
-            context = read_job(message)
-        except Exception:
-            message = Message._make((*row[:7], None, *row[8:]))
-            context = Context(payload=message.body, job_id=message.message_id, queue=message.queue, message=message)
+        """Read a row of a pop."""
+        message, context = events_of(row) if self.worker.reads_events else job_of(row)
         context.group = self.worker.group
         return message, context
 

@@ -116,11 +116,18 @@ class Settlement:
     traceback: str | None = None
     """Where the attempt has failed."""
     result: KeptResult | None = None
+    splits_batch: bool = False
+
+    def for_batch(self) -> "Settlement":
+        """Return the result for several events. A failure is none of any event: they come again one by one."""
+        return Settlement("retry", self.error, splits_batch=True) if self.status == "failed" else self
 
     def log_entry(self) -> tuple[int, str]:
         """Return the level and the text for the log."""
         if self.error is None:
             return logging.DEBUG, "done"
+        if self.splits_batch:
+            return logging.WARNING, f"the batch has failed, and its events come again one by one: {self.error}"
         if self.dead:
             return logging.ERROR, f"dead letter: {self.error}"
         if self.status == "release":
@@ -177,6 +184,11 @@ def no_handler(job_type: str) -> Settlement:
 def undecodable(problem: str) -> Settlement:
     """Return the result for a payload that does not fit the function's parameters."""
     return Settlement("failed", f"decode error: {problem}", dead=("malformed", "decode_error"))
+
+
+def unreadable(problem: str) -> Settlement:
+    """Return the result for an event that no handler can get."""
+    return Settlement("failed", problem, dead=("malformed", "unreadable_event"))
 
 
 def causes(error: BaseException) -> list[BaseException]:

@@ -107,10 +107,13 @@ class Settler:
         # A progress needs the lease, which ends with the settlement.
         await self._progress.send(batch)
         ended = [(held, self._ended[held]) for held in batch]
-        items = ", ".join(
-            with_result(settlement.acknowledgment(held.message, held.context.job_type), settlement.result)
-            for held, settlement in ended
-        )
+        firsts, others = [], []
+        for held, settlement in ended:
+            item = settlement.acknowledgment(held.message, held.context.job_type)
+            firsts.append(with_result(item, settlement.result))
+            if held.context.events:
+                others += [with_result(item | other, None) for other in held.context.events.others]
+        items = ", ".join(firsts + others)
         rows = await self._leases.connection.fetch(SETTLE, {"items": f"[{items}]", "group": self._group})
         refused = {index for (index,) in rows}
         for index, (held, settlement) in enumerate(ended):

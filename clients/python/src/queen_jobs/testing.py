@@ -13,6 +13,9 @@ from typing import Any, NoReturn
 from uuid import UUID, uuid4
 
 from .attempt import final_result
+from .captured_events import CapturedEvent as CapturedEvent
+from .captured_events import adeliver as adeliver
+from .captured_events import calling_handler
 from .captured_flows import CapturedFlows
 from .connections import Driver
 from .context import Context, current
@@ -20,6 +23,7 @@ from .enqueue import PARTITIONS, Cancelled, JobState, Priority, recorders, warn_
 from .flow_counts import COUNTS_HEADER, FLOW_HEADER, FlowState
 from .job import Job
 from .kept_value import call_into
+from .subscriber import Subscriber
 
 MAX_FOLLOWING_JOBS = 10_000
 """How many jobs the jobs of one `run` may enqueue. More are taken for an endless chain."""
@@ -68,6 +72,8 @@ class Jobs(list[CapturedJob]):
     """Stands for an async connection in a test that has none."""
 
     def __init__(self, *, convert: bool) -> None:
+        self.events: list[CapturedEvent] = []
+        """What was published, oldest first."""
         self._convert = convert
         self._started: dict[tuple[str, UUID], JobState] = {}
         self._transaction_ids: dict[tuple[str, ...], UUID] = {}
@@ -161,6 +167,15 @@ class Jobs(list[CapturedJob]):
     def push(self, job: Job[..., Any], argument: str) -> list[UUID]:
         """Keep jobs as the database would. `enqueue` calls this."""
         return [self._add(job, item) for item in json.loads(argument, object_pairs_hook=_ordered_like_jsonb)]
+
+    def publish(self, argument: str) -> UUID:
+        """Keep an event as the database would. `queen_jobs.publish` calls this."""
+        [call] = json.loads(argument)
+        event = CapturedEvent(call["payload"], call["queue"], call.get("partition"), call["headers"] or {})
+        key = (event.queue, event.key or "Default", call.get("transactionId", str(event.id)))
+        if self._transaction_ids.setdefault(key, event.id) == event.id:
+            self.events.append(event)
+        return self._transaction_ids[key]
 
     def _add(self, job: Job[..., Any], call: dict[str, Any]) -> UUID:
         flow_id = _flow_of(call)
@@ -286,7 +301,7 @@ def _ordered_like_jsonb(members: list[tuple[str, Any]]) -> dict[str, Any]:
     return dict(sorted(members, key=lambda member: (len(member[0].encode()), member[0].encode())))
 
 
-def _run_in_new_loop(awaitable: Awaitable[object]) -> None:
+def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()") -> None:
     async def wait() -> None:
         await awaitable
 
@@ -297,8 +312,16 @@ def _run_in_new_loop(awaitable: Awaitable[object]) -> None:
     else:
         if inspect.iscoroutine(awaitable):
             awaitable.close()
-        raise RuntimeError("in an async test, write `await jobs.arun()`")
+        raise RuntimeError(f"in an async test, write `await {instead}`")
     asyncio.run(wait())
+
+
+def deliver(subscriber: Subscriber, event: object) -> bool:
+    """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if the event is passed."""
+    with calling_handler(subscriber, event) as (is_handled, result):
+        if inspect.isawaitable(result):
+            _run_in_new_loop(result, "adeliver(…)")
+    return is_handled
 
 
 @contextmanager

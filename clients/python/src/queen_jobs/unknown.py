@@ -7,7 +7,7 @@ import psycopg
 
 from .context import Context
 from .database import HAS_HANDLER
-from .policy import MALFORMED, Settlement, no_handler, undecodable
+from .policy import MALFORMED, Settlement, no_handler, undecodable, unreadable
 from .worker_connection import WorkerConnection, is_lasting
 
 UNKNOWN_JOB_PAUSE = 10.0
@@ -26,6 +26,8 @@ class UnknownJobs:
 
     async def without_function(self, context: Context) -> Settlement:
         """Return the result for a message that has no function here."""
+        if context.events and context.events.problem:
+            return unreadable(context.events.problem)
         if context.job_type is None:
             return MALFORMED
         if self._wait != 0 and await self._has_handler(context, context.job_type):
@@ -34,6 +36,8 @@ class UnknownJobs:
 
     def with_other_arguments(self, context: Context, problem: str) -> Settlement:
         """Return the result for a payload that does not fit the function."""
+        if context.is_batch:
+            return undecodable(problem)
         return self._waiting(context, f"the arguments do not fit yet: {problem}") or undecodable(problem)
 
     def _waiting(self, context: Context, reason: str) -> Settlement | None:

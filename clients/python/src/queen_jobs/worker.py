@@ -16,7 +16,7 @@ from psycopg import errors
 from .call import Around
 from .context import Context
 from .cron import Schedule
-from .database import CONFIGURE, DECLARE, KEEP_RATE, RETRY_PAUSE, START_RATE
+from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, KEEP_RATE, RETRY_PAUSE, START_RATE
 from .health import HealthFile
 from .job import Job
 from .keep import Kept
@@ -99,6 +99,8 @@ class Worker:
     - `command_defaults`: new queues get no copies of dead letters, and keep finished jobs for 7 days.
     """
 
+    reads_events = False
+
     def __init__(
         self,
         *jobs: Job[..., Any],
@@ -152,6 +154,7 @@ class Worker:
         self.around, self.convert = around, convert
         self._ordered_queues: set[str] = set()
         self.queue_settings: dict[str, str] = {}
+        self.is_stuck: Callable[[], bool] = bool
 
     @property
     def attempts(self) -> int:
@@ -204,6 +207,7 @@ class Worker:
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
                 _, kept = declared.result()
                 loop = Loop(self, database, name, ordered=ordered)
+                self.is_stuck = loop.places.is_stuck
                 if health:
                     health.is_stuck = loop.places.is_stuck
                 await loop.run(stopped, kept)
@@ -232,6 +236,8 @@ class Worker:
                 await self._declare(database, rates)
                 return True
             except errors.InsufficientPrivilege:
+                if self.reads_events:
+                    raise
                 logger.warning(
                     "without the role queen_admin, the worker cannot set up or check its queues (%s). This login "
                     "sets no rate limits and no options, such as deadlines and the limit of deliveries. They hold "
@@ -254,11 +260,12 @@ class Worker:
 
     async def _declare(self, database: str, kept_rates: Mapping[str, Kept]) -> None:
         connection, ordered = WorkerConnection(database, self.lease), set()
+        statement, role = (DECLARE_EVENTS, "queen_consumer") if self.reads_events else (DECLARE, "queen_admin")
         try:
             for queue in self.queues:
                 settings = json.dumps(self._settings(queue))
                 arguments = {"queue": queue, "group": self.group, "settings": settings}
-                [(answer,)] = await _set_up(queue, partial(connection.fetch, DECLARE, arguments))
+                [(answer,)] = await _set_up(queue, partial(connection.fetch, statement, arguments))
                 result, self.queue_settings[queue] = json.loads(answer), settings
                 if "changes" in result:
                     logger.info("%s", result["changes"])
@@ -275,7 +282,7 @@ class Worker:
             if isinstance(error, errors.InvalidSchemaName):
                 error.add_note("Add queen to this database: CREATE EXTENSION queen")
             if isinstance(error, errors.InsufficientPrivilege):
-                error.add_note("Setting up queues needs the role queen_admin.")
+                error.add_note(f"Setting up queues needs the role {role}.")
             if isinstance(error, errors.UndefinedFunction):
                 error.add_note("This library needs a newer queen: ALTER EXTENSION queen UPDATE")
             raise

@@ -15,6 +15,7 @@ class WorkerSettings(Protocol):
     ranked_queues: list[str]
     queue_settings: dict[str, str]
     """What the worker has declared for each queue. With that, a pop sets a dropped one up again."""
+    reads_events: bool
     group: str
     concurrency: int
     lease: int

@@ -68,6 +68,10 @@ impl Backend for MemoryBackend {
     fn limit_calls(&self, _: Duration) {}
 
     fn declare<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<Mode, Error>> {
+        if setup.events.is_some() {
+            let problem = "a subscriber needs a database; test it with testing::run_all, or call its handlers";
+            return Box::pin(async move { Err(Error::Configuration(problem.to_owned())) });
+        }
         let mut queues = self.lock();
         if let Some(rate) = setup.rate {
             queues.set_rate(setup.queue, rate);

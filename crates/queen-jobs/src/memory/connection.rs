@@ -72,6 +72,11 @@ impl Connection for &MemoryBackend {
                 let again_in = DECLARE_INTERVAL.min(until_run + 1.0);
                 serde_json::json!({"status": "changed", "again_in": again_in, "until_run": until_run}).to_string()
             }
+            Statement::CompleteEvents { .. } | Statement::CountNew { .. } => {
+                return Err(Error::Configuration(
+                    "a subscriber's handler needs a connection to its database".to_owned(),
+                ));
+            }
             Statement::Rows { .. } => {
                 let problem = "run_all needs a database; use testing::Harness for jobs in memory";
                 return Err(Error::Configuration(problem.to_owned()));

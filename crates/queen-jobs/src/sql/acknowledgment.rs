@@ -21,6 +21,16 @@ pub(super) struct Acknowledgment<'a> {
     pub result: Option<&'a Returned>,
 }
 
+/// Returns the items for the events of a batch after its first.
+pub(super) fn of_others(ended: &(MessageKey, Settlement)) -> impl Iterator<Item = Acknowledgment<'_>> {
+    ended.0.others().iter().map(|other| {
+        let mut ack = acknowledgment(ended);
+        ack.members["partitionId"] = json!(other.partition_id);
+        ack.members["transactionId"] = json!(other.transaction_id);
+        ack
+    })
+}
+
 pub(super) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Acknowledgment<'_> {
     let mut ack = json!({
         "transactionId": key.transaction_id, "partitionId": key.partition_id, "leaseId": key.lease,
@@ -42,6 +52,10 @@ pub(super) fn acknowledgment((key, settlement): &(MessageKey, Settlement)) -> Ac
             set("status", "retry".into());
             set("delay", seconds(after));
             set("error", text(reason));
+        }
+        Settlement::Split { error } => {
+            set("status", "retry".into());
+            set("error", text(error));
         }
         Settlement::Released { after } | Settlement::LeftToOthers { after, .. } => {
             set("status", "release".into());

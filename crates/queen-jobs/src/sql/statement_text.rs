@@ -49,6 +49,13 @@ impl Statement {
                 "SELECT queen.process_once($1::json ->> 'consumer', ($1::json ->> 'message_id')::uuid,
                                            consumer_group => $1::json ->> 'group')::text"
             }
+            Self::CompleteEvents { .. } => {
+                "SELECT (queen.ack_lease(($1::json ->> 'lease')::uuid) = ($1::json ->> 'events')::int)::text"
+            }
+            Self::CountNew { .. } => {
+                "SELECT (count(*) FILTER (WHERE queen.process_once('event', id::uuid, (SELECT $1::json ->> 'group'))))::text
+                   FROM json_array_elements_text($1::json -> 'ids') id"
+            }
             Self::Cancel { .. } => "SELECT queen.cancel($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
             Self::State { .. } => "SELECT queen.job_state($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
             Self::Result { .. } => RESULT,

@@ -1,6 +1,6 @@
 //! The statement that takes messages, and the form of its rows.
 
-use crate::backend::{Delivered, MessageKey, broken};
+use crate::backend::{Delivered, EventLease, MessageKey, broken};
 use crate::error::Error;
 use crate::headers::Headers;
 use serde::Deserialize;
@@ -14,16 +14,24 @@ use uuid::Uuid;
 const MESSAGE: &str = "\
 SELECT concat(json_build_object(
            'offset', m.\"offset\", 'message_id', m.message_id, 'partition_id', m.partition_id, 'transaction_id', m.transaction_id,
-           'lease', m.lease_id, 'queue', m.queue,
+           'lease', m.lease_id, 'queue', m.queue, 'event', event,
            'failures', m.failures, 'deferrals', m.deferrals, 'deliveries', m.delivery_attempt,
            'stored_at_ms', (date_part('epoch', m.created_at) * 1000)::bigint,
            'now_ms', (date_part('epoch', clock_timestamp()) * 1000)::bigint), E'\\n', m.headers, E'\\n', m.payload_text)";
 
 /// Returns the statement that takes messages from any partitions of the queue.
-pub(super) fn take_statement() -> String {
+pub(super) fn take_statement(reads_events: bool) -> String {
+    if reads_events {
+        return format!(
+            "{MESSAGE} FROM (SELECT *, (SELECT $1::json ->> 'queue') AS queue
+                               FROM queen.pop_events($1::json ->> 'queue', $1::json ->> 'group', $1::json ->> 'settings',
+                                                     ($1::json ->> 'places')::int, ($1::json ->> 'lease')::int)) m"
+        );
+    }
     format!(
         "{MESSAGE} FROM queen.pop_jobs($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'places')::int,
-                                ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m"
+                                ($1::json ->> 'lease')::int, ($1::json ->> 'ownLeases')::boolean, $1::json ->> 'settings') m,
+                 (SELECT NULL::json) e (event)"
     )
 }
 
@@ -41,6 +49,7 @@ struct Message {
     deliveries: u32,
     stored_at_ms: u64,
     now_ms: u64,
+    event: Option<EventLease>,
 }
 
 pub(super) fn read_message(row: &str) -> Result<Delivered, Error> {
@@ -48,9 +57,18 @@ pub(super) fn read_message(row: &str) -> Result<Delivered, Error> {
     let mut next = || parts.next().unwrap_or_default();
     let message: Message = serde_json::from_str(next()).map_err(broken)?;
     let Message { offset, message_id, partition_id, transaction_id, lease, .. } = message;
-    let queue = message.queue.as_str().into();
+    let (queue, event) = (message.queue.as_str().into(), message.event.map(Arc::new));
     Ok(Delivered {
-        key: MessageKey { queue, message_id, partition_id, transaction_id, lease, offset, progress: Arc::default() },
+        key: MessageKey {
+            queue,
+            message_id,
+            partition_id,
+            transaction_id,
+            lease,
+            offset,
+            progress: Arc::default(),
+            event,
+        },
         queue: message.queue,
         headers: read_headers(next()),
         body: serde_json::from_str(next()).unwrap_or_else(|_| RawValue::NULL.to_owned()),

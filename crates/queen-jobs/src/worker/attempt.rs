@@ -1,7 +1,7 @@
 //! Runs one attempt of a job.
 
 use super::report::Report;
-use super::{DeadLetter, DeadLetterCopies, HandlerFuture, JobType, Worker};
+use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, HandlerFuture, JobType, Worker};
 use crate::backend::{Database, Delivered, WantedHandler};
 use crate::context::{Context, Fields};
 use crate::envelope::{Envelope, Origin};
@@ -59,24 +59,23 @@ impl Shared {
             failures: message.failures,
             deferrals: message.deferrals,
         };
-        let parsed = Envelope::parse(message.body.get(), &origin);
-        let is_job = parsed.is_some();
-        let job = parsed.unwrap_or_else(|| Envelope::of_other(message.body.clone(), &origin));
+        let (job, unfit) = read(&message, &origin);
+        let is_batch = !message.key.others().is_empty();
         let span = span_of(&job);
         #[cfg(feature = "opentelemetry")]
         crate::trace_context::begin_attempt(&span, &job, &self.worker.group, message.headers.as_ref());
         let waited = Duration::from_millis(message.now_ms.saturating_sub(message.stored_at_ms));
-        let job_type = self.worker.handlers.get(job.job_type.as_str());
+        let job_type = self.worker.handler(&job.job_type);
         let retry = job_type.map(|one| one.retry).unwrap_or_default();
         let context = self.context(&job, message, &retry, job_type);
         let attempt = async {
             let report = Report::start(&self.worker, &context, waited);
-            let settlement = match is_job {
-                true => self.run_handler(&job, &context, &retry).await,
-                false => settle(Outcome::MalformedEnvelope, job.attempt, &retry, 0.0),
+            let settlement = match unfit {
+                None => self.run_handler(&job, &context, &retry).await,
+                Some(outcome) => settle(outcome, job.attempt, &retry, 0.0),
             };
             context.delivery().record_return();
-            let settlement = settlement.of_job(&job.job_type);
+            let settlement = if is_batch { settlement.for_batch() } else { settlement.of_job(&job.job_type) };
             self.log(&settlement);
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
                 warn!("job has no result: {problem}");
@@ -119,8 +118,8 @@ impl Shared {
 
     async fn run_handler(self: &Arc<Self>, job: &Envelope, context: &Context, retry: &Retry) -> Settlement {
         let settle = |outcome| settle(outcome, job.attempt, retry, fastrand::f64());
-        let Worker { handlers, unknown_jobs, group, timeout, .. } = &self.worker;
-        let Some(job_type) = handlers.get(job.job_type.as_str()) else {
+        let Worker { unknown_jobs, group, timeout, .. } = &self.worker;
+        let Some(job_type) = self.worker.handler(&job.job_type) else {
             let wanted = WantedHandler { queue: &job.queue, group, job_type: &job.job_type, worker: &self.name };
             let broker = self.database.as_ref().map(|database| &*database.0);
             // The future is large, and would otherwise be a part of each job's.
@@ -162,6 +161,9 @@ impl Shared {
             }
             Settlement::Deferred { after, reason } => info!(?after, "job deferred: {}", Escaped(reason)),
             Settlement::LeftToOthers { after, reason } => info!(?after, "job waits for another worker: {reason}"),
+            Settlement::Split { error } => {
+                warn!("the batch has failed, and its events come again one by one: {}", Escaped(error))
+            }
             Settlement::Released { .. } => {}
             Settlement::Dead(death) => {
                 let reason = Escaped(death.reason_without_payload());
@@ -183,6 +185,19 @@ impl Shared {
                 error!("the function for dead letters failed: {}", Escaped(&panic.to_string()));
             }
         }
+    }
+}
+
+/// Returns a message as a job, and its outcome if no handler can get it.
+fn read(message: &Delivered, origin: &Origin<'_>) -> (Envelope, Option<Outcome>) {
+    let whole = || Envelope::of_other(message.body.clone(), origin);
+    let Some(event) = &message.key.event else {
+        let job = Envelope::parse(message.body.get(), origin);
+        return job.map_or_else(|| (whole(), Some(Outcome::MalformedEnvelope)), |job| (job, None));
+    };
+    match &event.problem {
+        Some(problem) => (whole(), Some(Outcome::Unreadable(problem.clone()))),
+        None => (Envelope { job_type: event.event_type.as_deref().unwrap_or(ALL_TYPES).to_owned(), ..whole() }, None),
     }
 }
 

@@ -169,7 +169,7 @@ impl Leases {
             }
             None => Settlement::GIVEN_BACK,
         };
-        Some((held.key.clone(), settlement))
+        Some((held.key.clone(), if held.key.others().is_empty() { settlement } else { settlement.for_batch() }))
     }
 
     /// Returns the settlements that give all messages back.

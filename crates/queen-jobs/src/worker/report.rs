@@ -57,7 +57,9 @@ impl<'a> Report<'a> {
     pub fn end(mut self, settlement: &Settlement) {
         let (result, error) = match settlement {
             Settlement::Completed | Settlement::CompletedByHandler => (AttemptResult::Done, None),
-            Settlement::Retried { error, .. } => (AttemptResult::Retried, Some(error.as_str())),
+            Settlement::Retried { error, .. } | Settlement::Split { error } => {
+                (AttemptResult::Retried, Some(error.as_str()))
+            }
             Settlement::Deferred { reason, .. } => (AttemptResult::Deferred, Some(reason.as_str())),
             Settlement::LeftToOthers { reason, .. } => (AttemptResult::Deferred, Some(*reason)),
             Settlement::Released { .. } => (AttemptResult::Dropped, None),

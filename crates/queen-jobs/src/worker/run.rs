@@ -198,8 +198,15 @@ impl Run {
             let (mode, places) = (*mode, concurrency - self.jobs.len());
             let has_own_leases = has_own_leases.load(Relaxed);
             let ends = Instant::now() + *lease;
-            let request =
-                Take { queue: name, group, places, lease: *lease, has_own_leases, settings: settings.as_ref() };
+            let request = Take {
+                queue: name,
+                group,
+                places,
+                lease: *lease,
+                has_own_leases,
+                settings: settings.as_ref(),
+                reads_events: shared.worker.events.is_some(),
+            };
             match self.broker.take(&request).await {
                 Ok(messages) => {
                     empty_queues += usize::from(messages.is_empty());

@@ -71,6 +71,9 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
                 Settlement::CompletedByHandler => Settlement::Completed,
                 settlement => settlement.in_mode(mode),
             };
+            if matches!(settlement, Settlement::Split { .. }) {
+                have_run.remove(&(key.partition_id, key.offset));
+            }
             settlements.push((key, settlement));
         }
         if settlements.is_empty() {
@@ -78,7 +81,7 @@ pub async fn run_all(connection: impl Connection, mut worker: Worker) -> Result<
         }
         broker.settle(&Settling { group, settlements: &settlements, completed_leases: &[] }).await?;
         // An ordered partition delivers its next job only now.
-        queues.retain(|queue| queue.mode != Mode::Parallel);
+        queues.retain(|queue| queue.mode != Mode::Parallel || shared.worker.events.is_some());
     }
     if !repeated.is_empty() {
         broker.settle(&Settling { group, settlements: &repeated, completed_leases: &[] }).await?;
@@ -95,7 +98,8 @@ async fn take_all(broker: &dyn Backend, worker: &Worker, queues: &[Queue]) -> Re
             places: BATCH,
             lease: worker.lease,
             has_own_leases: false,
-            settings: None,
+            settings: worker.events.as_ref(),
+            reads_events: worker.events.is_some(),
         };
         loop {
             let taken = broker.take(&request).await?;

@@ -44,7 +44,16 @@ pub(super) async fn declare_on(
         let Worker { group, is_ordered, keep_finished, .. } = worker;
         let (is_ordered, keep_finished) = (*is_ordered, *keep_finished);
         let rate = rates.get(&name).copied();
-        let setup = QueueSetup { queue: &name, group, attempts, is_ordered, dead_letter_to, keep_finished, rate };
+        let setup = QueueSetup {
+            queue: &name,
+            group,
+            attempts,
+            is_ordered,
+            dead_letter_to,
+            keep_finished,
+            rate,
+            events: worker.events.as_ref(),
+        };
         let mode = broker.declare(&setup).await?;
         queues.push(Queue { settings: Some(setup.settings()), name, mode });
     }
@@ -61,7 +70,7 @@ pub(super) struct Setup {
 /// As [`declare_on`] without rate limits, but a login without `queen_admin` takes the queues as they are.
 pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     match declare_on(broker, worker, &BTreeMap::new()).await {
-        Err(error) if error.is_permission_denied() => {
+        Err(error) if error.is_permission_denied() && worker.events.is_none() => {
             let names = worker.all_queues();
             warn_of_unchecked_queues(&names);
             let mode = if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked };

@@ -87,7 +87,7 @@ impl Setup {
         }
         if let Some(value) = changes.get("retentionEnabled").or(changes.get("completedRetentionSeconds")) {
             setup.wants_no_retention =
-                !value.is_null() && !(after.retention_enabled && after.completed_retention_seconds > 0);
+                !value.is_null() && (!after.retention_enabled || after.completed_retention_seconds <= 0);
         }
         let Some(limit) = changes.get("maxDeliveries") else { return setup };
         // The libraries of 0.1.0 set exactly these four options, and only in a queue without a limit.

@@ -14,8 +14,9 @@ from ....command import DECLARE_HELP, SHARED_OPTIONS, add_shared_options, exit_s
 from ....job import Job
 from ....places import StuckError
 from ....rate import combine
+from ....team import subscribers_among, workers_of
 from ....worker import Worker
-from ...backend import backends
+from ...backend import Backend, backends
 from ...cron import schedules
 from ...database import around_job, connection_string
 from ...lookup import Lookup
@@ -29,12 +30,12 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         """Describe the options."""
         add = parser.add_argument
-        add("modules", nargs="*", metavar="MODULE", help="import this module, and also run its functions with @job")
+        add("modules", nargs="*", metavar="MODULE", help="import this module, and also run its @jobs and subscribers")
         add("--backend", default="default", help="use this backend of TASKS")
         add("--queue", action="append", default=[], help="serve only the named queues, the first one first")
-        add("--concurrency", type=int, default=16, help="run this many tasks at once (default: 16)")
-        add("--lease", type=int, default=60, help="let others take a dead worker's tasks after these seconds (60)")
-        add("--grace", type=float, default=30, help="let running tasks go on for these seconds at a stop (30)")
+        add("--concurrency", type=int, help="run this many tasks at once (default: 16)")
+        add("--lease", type=int, help="let others take a dead worker's tasks after these seconds (60)")
+        add("--grace", type=float, help="let running tasks go on for these seconds at a stop (30)")
         add("--keep-finished", type=float, metavar="SECONDS", help="keep finished tasks this long (new queues: 7 days)")
         add_shared_options(parser)
         add("--reload", action="store_true", help="start again when a source file changes")
@@ -51,30 +52,22 @@ class Command(BaseCommand):
         members = [member for module in options["modules"] for member in vars(import_module(module)).values()]
         # `isinstance` would wake lazy objects. A job can be in several modules, also with another queue.
         found = [member for member in members if issubclass(type(member), Job)]
-        jobs = list({(job.name, job.function): job for job in found}.values())
-        known = backend.queues | {job.queue for job in found}
-        if backend.queues and (unknown := set(options["queue"]) - known):
+        named, known = options["queue"], backend.queues | {job.queue for job in found}
+        subscribers = [one for one in subscribers_among(members) if not named or one.queue in named]
+        ranked = [queue for queue in named if queue in known or all(one.queue != queue for one in subscribers)]
+        if backend.queues and (unknown := set(ranked) - known):
             raise CommandError(f"the queue `{min(unknown)}` is not in QUEUES, which has {', '.join(sorted(known))}")
-        queues = options["queue"] or sorted(known)
-        if not queues:
+        queues = ranked if named else sorted(known)
+        if not queues and not subscribers:
             raise CommandError("QUEUES of the backend is empty, so name the queues with --queue")
         try:
-            rates = combine((job.rates for job in jobs), backend.rates)
-            worker = Worker(
-                lookup=Lookup(jobs, queues, backend),
-                queues=options["queue"],
-                concurrency=options["concurrency"],
-                lease=options["lease"],
-                grace=options["grace"],
-                keep_finished=options["keep_finished"],
-                rates={queue: rate for queue, rate in rates.items() if queue in queues},
-                schedules=[*schedules(backend), *(schedule for job in jobs for schedule in job.schedules)],
-                around=around_job,
-                convert=backend.convert,
-                command_defaults=True,
-                **{name: options[name] for name in SHARED_OPTIONS if options[name] is not None},
-            )
-            serve(worker, connection_string(backend.database), reload=options["reload"], declare=options["declare"])
+            given = options | {"until_empty": options["until_empty"] or None}
+            workers = workers_of(subscribers, given, has_jobs=bool(queues))
+            for worker in workers:
+                worker.around = worker.around or around_job
+            if queues:
+                workers.append(_task_worker(backend, found, queues, options | {"queue": ranked}))
+            serve(workers, connection_string(backend.database), reload=options["reload"], declare=options["declare"])
         except (psycopg.Error, StuckError, ValueError) as error:
             raise CommandError("\n".join([str(error).strip(), *getattr(error, "__notes__", ())])) from None
 
@@ -87,3 +80,19 @@ class Command(BaseCommand):
             raise
         sys.stdout.flush()
         exit_soon(0)
+
+
+def _task_worker(backend: Backend, found: list[Job[..., Any]], queues: list[str], options: dict[str, Any]) -> Worker:
+    jobs = list({(job.name, job.function): job for job in found}.values())
+    rates = combine((job.rates for job in jobs), backend.rates)
+    names = ("concurrency", "lease", "grace", "keep_finished", *SHARED_OPTIONS)
+    return Worker(
+        lookup=Lookup(jobs, queues, backend),
+        queues=options["queue"],
+        rates={queue: rate for queue, rate in rates.items() if queue in queues},
+        schedules=[*schedules(backend), *(schedule for job in jobs for schedule in job.schedules)],
+        around=around_job,
+        convert=backend.convert,
+        command_defaults=True,
+        **{name: options[name] for name in names if options[name] is not None},
+    )

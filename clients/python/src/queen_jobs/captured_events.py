@@ -1,0 +1,67 @@
+"""Events in tests. The module `testing` exports these names."""
+
+import inspect
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+from uuid import UUID, uuid4
+
+from .context import Context, current
+from .encode import encode
+from .event_lease import ALL_TYPES
+from .subscriber import Subscriber
+
+
+@dataclass(frozen=True)
+class CapturedEvent:
+    """An event that was published in a block of `capture`."""
+
+    payload: Any
+    queue: str
+    key: str | None = None
+    headers: dict[str, Any] = field(default_factory=dict)
+    id: UUID = field(default_factory=uuid4)
+
+
+@contextmanager
+def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[bool, object]]:
+    """Yield whether the event has a handler, and what it has returned, while `current_job` describes the event."""
+    event = given if isinstance(given, CapturedEvent) else CapturedEvent(given, subscriber.queue)
+    payload = json.loads(encode(event.payload))
+    name = _type_of(payload, event.headers, subscriber.type_at)
+    handler = subscriber.handlers.get(name or ALL_TYPES) or subscriber.handlers.get(ALL_TYPES)
+    if event.queue != subscriber.queue or name in subscriber.ignored or (name and not handler):
+        yield False, None
+        return
+    if handler is None:
+        raise ValueError("the event has no type, so it would become a dead letter")
+    payload = [payload] if handler.batch else payload
+    context = Context(name or ALL_TYPES, payload, event.id, event.queue, max_attempts=handler.retry.attempts)
+    context.headers, context.group, context.key = event.headers, subscriber.group, event.key or "Default"
+    token = current.set(context)
+    try:
+        yield True, handler.function(**handler.arguments(payload, convert=subscriber.options.get("convert", True)))
+    finally:
+        current.reset(token)
+
+
+async def adeliver(subscriber: Subscriber, event: object) -> bool:
+    """Do the same as `deliver` in an async test."""
+    with calling_handler(subscriber, event) as (is_handled, result):
+        if inspect.isawaitable(result):
+            await result
+    return is_handled
+
+
+def _type_of(payload: Any, headers: dict[str, Any], path: list[str]) -> str | None:
+    """Look where the broker does."""
+    usual = [(headers, ["ce-type"]), (headers, ["ce_type"]), (payload, ["type"]), (payload, ["job_type"])]
+    for start, names in [(payload, path)] if path else usual:
+        value = start
+        for name in names:
+            value = value.get(name) if isinstance(value, dict) else None
+        if isinstance(value, str) and value:
+            return value
+    return None

@@ -1,0 +1,157 @@
+"""A service that reacts to the events of a queue. The broker selects them, and a `Worker` runs the handlers."""
+
+import os
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from datetime import timedelta
+from typing import Any, TypedDict, TypeVar, Unpack
+
+from .call import Around
+from .context import Context
+from .event_lease import ALL_TYPES
+from .job import Job
+from .policy import Retry, read_timeout
+from .rate import Rate, read_rate
+from .worker import Worker
+
+F = TypeVar("F", bound=Callable[[Any], object])
+
+MAX_BATCH = 10_000
+
+
+class WorkerOptions(TypedDict, total=False):
+    """The options of `Worker` that a subscriber has, too."""
+
+    concurrency: int
+    lease: int | timedelta
+    grace: float | timedelta
+    timeout: float | timedelta | None
+    unknown_jobs_wait: float | timedelta | None
+    until_empty: bool
+    health_file: str | os.PathLike[str] | None
+    on_dead_letter: Callable[[Context, str], object] | None
+    around: Around | None
+    convert: bool
+
+
+class Handler(Job[..., Any]):
+    """A function for one type. Its first parameter gets the whole payload."""
+
+    batch: int | None = None
+
+    def check_parameters(self) -> None:
+        """Raise `TypeError` unless the function can be called with one argument."""
+        try:
+            self._parameters.signature.bind(None)
+        except TypeError:
+            raise TypeError(f"the handler of `{self.name}` must have one parameter, for the event") from None
+
+    def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
+        """Raise `ValueError` if the payload does not fit the annotation."""
+        name = next(iter(self._parameters.signature.parameters))
+        return {name: self._parameters.convert(name, payload) if convert else payload}
+
+    def dropped_arguments(self, payload: Mapping[str, Any]) -> Iterable[str]:
+        """Return nothing: an event has members for other services."""
+        return ()
+
+
+class Subscriber:
+    """Handles the events of `queue` for the consumer group `group`, and passes those of other types.
+
+    A new group starts with the oldest event. No option changes what other groups get.
+
+    - `ordered`: the events of a key come one after the other, also through retries.
+    - `key_concurrency`: without order, how many events of one key are handled at once.
+    - `rate=(14, 1)`: at most 14 events in any second, over all processes of the group.
+    - `ignore`: types to pass, although the group has had a handler for them, or has one for `*`.
+    - `type_at`: the member of the payload that has the type, or a path such as `["meta", "kind"]`.
+    - The other options are those of `Worker`. `convert` is true.
+    """
+
+    def __init__(
+        self,
+        queue: str,
+        group: str,
+        *,
+        ordered: bool = True,
+        key_concurrency: int | None = None,
+        rate: Rate | None = None,
+        ignore: str | Iterable[str] = (),
+        type_at: str | Sequence[str] = (),
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        self.queue, self.group, self.options = queue, group, _checked(options)
+        self.ignored, self.type_at = _texts(ignore), _texts(type_at)
+        self.handlers: dict[str, Handler] = {}
+        self._declared: list[dict[str, object]] = []
+        self._limits = {"ordered": ordered, "keyConcurrency": key_concurrency}
+        self._rate = None if rate is None else read_rate(rate)
+
+    def on(
+        self,
+        *types: str,
+        batch: int | None = None,
+        retry: Retry | None = None,
+        timeout: float | timedelta | None = None,
+    ) -> Callable[[F], F]:
+        """Make a function the handler of these types. `"*"` stands for all events without another handler.
+
+        It gets the event, converted by its annotation. With `batch`, it gets a list of at most so many. If it then
+        fails, they come again in lists of one. `retry` and `timeout` are those of `job`.
+        """
+        if not types or not all(isinstance(name, str) and name for name in types):
+            raise TypeError('name the types of the handler, as in @subscriber.on("OrderPlaced"), or "*" for all')
+        if batch is not None and (type(batch) is not int or not 1 <= batch <= MAX_BATCH):
+            raise ValueError(f"`batch` is the most events of one call, from 1 to {MAX_BATCH}, but got {batch!r}")
+
+        def add(function: F) -> F:
+            for name in types:
+                if name in self.handlers or name in self.ignored:
+                    raise ValueError(f"the subscriber `{self.group}` handles or ignores the type `{name}` already")
+                handler = Handler(function, self.queue, name, retry or Retry(), read_timeout(timeout))
+                handler.check_parameters()
+                handler.batch, self.handlers[name] = batch, handler
+            self._declared.append({"types": types, "batch": batch})
+            return function
+
+        return add
+
+    def worker(self, **options: Unpack[WorkerOptions]) -> Worker:
+        """Return a worker for the handlers. These options win over those of the subscriber."""
+        if not self.handlers:
+            raise ValueError(f"the subscriber `{self.group}` has no handler; add one with its decorator `on`")
+        chosen: WorkerOptions = {"convert": True, **self.options, **_checked(options)}
+        worker = _EventWorker(*self.handlers.values(), group=self.group, **chosen)
+        types = {"handlers": list(self._declared), "ignore": self.ignored, "typeAt": self.type_at}
+        worker.declaration = {**types, **self._limits, "rate": self._rate, "attempts": worker.attempts}
+        return worker
+
+    def run(self, database: str, **options: Unpack[WorkerOptions]) -> None:
+        """Handle events until the process gets SIGINT or SIGTERM. See `Worker.run`."""
+        self.worker(**options).run(database)
+
+    async def run_until(self, database: str, stop: Awaitable[object], **options: Unpack[WorkerOptions]) -> None:
+        """Handle events until `stop` is done, in an event loop of yours."""
+        await self.worker(**options).run_until(database, stop)
+
+
+class _EventWorker(Worker):
+    reads_events = True
+    declaration: dict[str, object]
+
+    def find_job(self, name: str) -> Job[..., Any] | None:
+        return self.jobs.get(name) or self.jobs.get(ALL_TYPES)
+
+    def _settings(self, queue: str) -> dict[str, object]:
+        return self.declaration
+
+
+def _texts(given: str | Iterable[str]) -> list[str]:
+    return [given] if isinstance(given, str) else list(given)
+
+
+def _checked(options: WorkerOptions) -> WorkerOptions:
+    if unknown := options.keys() - WorkerOptions.__optional_keys__:
+        known = ", ".join(sorted(WorkerOptions.__optional_keys__))
+        raise TypeError(f"a subscriber has no option `{min(unknown)}`; of those of a worker, it has {known}")
+    return options

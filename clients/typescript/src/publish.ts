@@ -1,0 +1,32 @@
+// Publishes events on a connection of the library's user.
+
+import type { Database } from "./database.js";
+import { headersAfterHooks, type JobType, pushArguments, storeOf } from "./enqueue.js";
+import { hooks } from "./hooks.js";
+import { knownOptions, text } from "./input.js";
+import { encode } from "./json.js";
+
+export interface PublishOptions {
+  /** Events with the same key keep their order. All events without a key share one. */
+  key?: string | number | bigint | undefined;
+  /** A JSON object that handlers find in their context. */
+  headers?: Record<string, unknown> | undefined;
+  /** Store the event only if its key has had none with this id in the last hour. */
+  transactionId?: string | undefined;
+}
+
+/** Stores an event, whose member `type` names its type, and returns its id. In a transaction, it exists if that commits. */
+export async function publish(database: Database, queue: string, event: object, options: PublishOptions = {}): Promise<string> {
+  const store = storeOf(database);
+  knownOptions("publish", options, ["key", "headers", "transactionId"]);
+  if (typeof event !== "object" || event === null) {
+    throw new TypeError("an event is an object; if you have its JSON, pass JSON.parse(text)");
+  }
+  const isNumber = Number.isSafeInteger(options.key) || typeof options.key === "bigint";
+  const checked = { ...options, key: isNumber ? String(options.key) : (options.key as string | undefined) };
+  const job: JobType = { queue: text("queue", queue), name: "type" in event ? String(event.type) : "", priority: "normal" };
+  const named = pushArguments(job, checked);
+  const bodies = [encode("event", event)];
+  const ownHeaders = hooks.before.length === 0 ? undefined : [headersAfterHooks(job, named)];
+  return store.publish({ job, bodies, named, options: checked, ownHeaders });
+}

@@ -1,0 +1,113 @@
+// A service that reacts to the events of a queue. The broker selects them, and a `Worker` runs the handlers.
+
+import type { EventContext } from "./context.js";
+import { count, type Duration, knownOptions, oneOf, optional, text } from "./input.js";
+import { type AnyJob, Job, type JobFunction, type JobOptions, readRate } from "./job.js";
+import { listOf, type Schema } from "./schema.js";
+import type { ConnectionOptions, WorkerOptions } from "./settings.js";
+import { Worker } from "./worker.js";
+
+const WORKER_OPTIONS = ["concurrency", "lease", "grace", "unknownJobsWait", "untilEmpty", "healthFile", "onError", "logger"] as const;
+
+/** No option changes what other groups get. */
+export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OPTIONS)[number]> {
+  queue: string;
+  /** The consumer group, which is mostly the name of the service. A new one starts with the oldest event. */
+  group: string;
+  /** The events of a key come one after the other, also through retries. Default: true. */
+  ordered?: boolean | undefined;
+  /** Without order, how many events of one key are handled at once. */
+  keyConcurrency?: number | undefined;
+  /** At most `limit` events in any period `per`, over all processes of the group. */
+  rate?: { limit: number; per: Duration } | undefined;
+  /** Types to pass, although the group has had a handler for them, or has one for `*`. */
+  ignore?: string | readonly string[] | undefined;
+  /** The member of the payload that has the type, or a path such as `["meta", "kind"]`. */
+  typeAt?: string | readonly string[] | undefined;
+}
+
+export interface HandlerOptions<Event> extends Pick<JobOptions, "retry" | "timeout"> {
+  /** `"*"` stands for all events without another handler. */
+  type: string | readonly string[];
+  /** Checks each event. One that it refuses becomes a dead letter. */
+  schema?: Schema<unknown, Event> | undefined;
+}
+
+export type EventHandler<Event> = (event: Event, context: EventContext) => unknown;
+
+/** Handles the events of a queue for one consumer group, and passes those of other types. */
+export class Subscriber {
+  /** @internal */
+  readonly jobs = new Map<string, AnyJob>();
+  /** @internal The argument of `queen.declare_events`. */
+  readonly declared;
+  /** @internal */
+  readonly queue: string;
+  /** @internal */
+  readonly options: WorkerOptions;
+
+  constructor(options: SubscriberOptions) {
+    const own = ["queue", "group", "ordered", "keyConcurrency", "rate", "ignore", "typeAt"] as const;
+    knownOptions("a subscriber", options, [...own, ...WORKER_OPTIONS]);
+    const { queue, ordered = true, keyConcurrency, rate, ignore = [], typeAt = [], ...rest } = options;
+    const limit = readRate(rate);
+    this.queue = text("queue", queue);
+    this.options = { ...rest, group: text("group", rest.group) };
+    this.declared = {
+      handlers: [] as { types: string[]; batch: number | undefined }[],
+      ignore: texts("ignore", ignore),
+      typeAt: texts("typeAt", typeAt),
+      ordered: oneOf("ordered", ordered, [true, false]),
+      keyConcurrency: optional("keyConcurrency", keyConcurrency, count),
+      rate: limit && [limit.limit, limit.seconds],
+    };
+  }
+
+  /** Adds the handler of one or several types. */
+  on<Event = Record<string, unknown>>(type: string | readonly string[] | HandlerOptions<Event>, handler: EventHandler<Event>): this {
+    const options = (typeof type === "string" || Array.isArray(type) ? { type } : type) as HandlerOptions<Event>;
+    knownOptions("a handler", options, ["type", "schema", "retry", "timeout"]);
+    return this.add(options, undefined, handler);
+  }
+
+  /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
+  onBatch<Event = Record<string, unknown>>(options: HandlerOptions<Event> & { size: number }, handler: EventHandler<Event[]>): this {
+    knownOptions("a batch", options, ["type", "size", "schema", "retry", "timeout"], '{ type: "*", size: 100 }');
+    const { size, schema, ...rest } = options;
+    return this.add({ ...rest, schema: optional("schema", schema, listOf) }, count("size", size), handler);
+  }
+
+  /** Handles events until `signal` aborts, or else until SIGINT or SIGTERM. See `Worker.run`. */
+  async run(database: ConnectionOptions, options: { signal?: AbortSignal | undefined } = {}): Promise<void> {
+    await this.worker().run(database, options);
+  }
+
+  /** Creates the group, as a start does, so that retention waits for it. */
+  async declare(database: ConnectionOptions): Promise<void> {
+    await this.worker().declare(database);
+  }
+
+  /** @internal */
+  add({ type, ...options }: HandlerOptions<unknown>, batch: number | undefined, handler: unknown): this {
+    const types = texts("type", type);
+    if (typeof handler !== "function") throw new TypeError("a handler must be a function");
+    for (const name of types) {
+      if (this.jobs.has(name) || this.declared.ignore.includes(name)) {
+        throw new TypeError(`the subscriber handles or ignores the type \`${name}\` already`);
+      }
+      this.jobs.set(name, new Job({ ...options, queue: this.queue, name }, handler as JobFunction<unknown>));
+    }
+    this.declared.handlers.push({ types, batch });
+    return this;
+  }
+
+  /** @internal */
+  worker(): Worker {
+    if (this.jobs.size === 0) throw new TypeError("the subscriber has no handler; add one with `on`");
+    return new Worker({ ...this.options, jobs: [...this.jobs.values()] }, structuredClone(this.declared));
+  }
+}
+
+function texts(name: string, value: unknown): string[] {
+  return [value].flat().map((one) => text(name, one));
+}

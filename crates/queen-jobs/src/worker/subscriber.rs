@@ -1,0 +1,155 @@
+//! A service that reacts to the events of a queue. The broker selects them, and a [`Worker`] runs the handlers.
+
+use super::{DeadLetterCopies, JobType, Worker};
+use crate::envelope::Envelope;
+use crate::handler::Handler;
+use crate::job::Retry;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// One type of events, or an array of them. `"*"` stands for all events without another handler.
+pub trait EventTypes {
+    /// Returns the types.
+    fn names(self) -> Vec<&'static str>;
+}
+
+impl EventTypes for &'static str {
+    fn names(self) -> Vec<&'static str> {
+        vec![self]
+    }
+}
+
+impl<const N: usize> EventTypes for [&'static str; N] {
+    fn names(self) -> Vec<&'static str> {
+        self.into()
+    }
+}
+
+/// Handles the events of a queue for one consumer group, and passes those of other types. The events of a key come one after
+/// the other. A new group starts with the oldest event, and no option changes what other groups get.
+///
+/// ```no_run
+/// use queen_jobs::{JobError, Subscriber};
+///
+/// #[derive(serde::Deserialize)]
+/// struct OrderPlaced { order: i64 }
+///
+/// async fn reserve(event: OrderPlaced) -> Result<(), JobError> {
+///     println!("reserving for order {}", event.order);
+///     Ok(())
+/// }
+///
+/// # async fn example(database: queen_jobs::Pool) -> Result<(), queen_jobs::Error> {
+/// let inventory = Subscriber::new("shop", "inventory").on("OrderPlaced", reserve);
+/// inventory.worker().run_until(database, queen_jobs::stop_signal()).await
+/// # }
+/// ```
+#[must_use]
+pub struct Subscriber {
+    worker: Worker,
+    handlers: Vec<Value>,
+    ignored: Vec<&'static str>,
+    retry: Retry,
+    settings: Value,
+}
+
+impl Subscriber {
+    /// Returns a subscriber without handlers.
+    pub fn new(queue: impl Into<String>, group: impl Into<String>) -> Self {
+        let worker = Worker::new().queue(queue).group(group);
+        Self { worker, handlers: Vec::new(), ignored: Vec::new(), retry: Retry::default(), settings: json!({}) }
+    }
+
+    /// Adds a handler, which gets the whole event. One that does not decode becomes a dead letter.
+    pub fn on<E: DeserializeOwned + Send + 'static, Arguments>(
+        self,
+        types: impl EventTypes,
+        handler: impl Handler<E, Arguments>,
+    ) -> Self {
+        self.add(&types.names(), None, handler)
+    }
+
+    /// Adds a handler that gets at most `size` events at once. If it fails, they come again in vectors of one.
+    pub fn on_batch<E: DeserializeOwned + Send + 'static, Arguments>(
+        self,
+        types: impl EventTypes,
+        size: u32,
+        handler: impl Handler<Vec<E>, Arguments>,
+    ) -> Self {
+        self.add(&types.names(), Some(size), handler)
+    }
+
+    fn add<E: DeserializeOwned + Send + 'static, Arguments>(
+        mut self,
+        types: &[&'static str],
+        batch: Option<u32>,
+        handler: impl Handler<E, Arguments>,
+    ) -> Self {
+        let (handler, decode) = (Arc::new(handler), |event: &Envelope| serde_json::from_str::<E>(event.payload.get()));
+        for name in types {
+            self.worker.handlers.insert(name, JobType::new(None, self.retry, handler.clone(), decode));
+        }
+        self.handlers.push(json!({"types": types, "batch": batch}));
+        self
+    }
+
+    /// Sets how often a failing event is tried, in all handlers.
+    pub fn retry(mut self, retry: Retry) -> Self {
+        self.worker.handlers.values_mut().for_each(|handler| handler.retry = retry);
+        Self { retry, ..self }
+    }
+
+    /// Passes these types, although the group has had a handler for them, or has one for `"*"`.
+    pub fn ignore(mut self, types: impl EventTypes) -> Self {
+        self.ignored.extend(types.names());
+        self
+    }
+
+    /// Reads the type at this path of the payload, such as `["meta", "kind"]`.
+    pub fn type_at(self, path: &[&str]) -> Self {
+        self.set("typeAt", json!(path))
+    }
+
+    /// Handles the events of a key in any order, and at once.
+    pub fn unordered(self) -> Self {
+        self.set("ordered", json!(false))
+    }
+
+    /// Sets how many events of one key an [unordered](Self::unordered) subscriber handles at once.
+    pub fn key_concurrency(self, events: u32) -> Self {
+        self.set("keyConcurrency", json!(events))
+    }
+
+    /// Handles at most so many events in any period of whole seconds, over all processes of the group.
+    pub fn rate_limit(mut self, events: u32, period: Duration) -> Self {
+        self.worker.check_period(period);
+        self.set("rate", json!([events, period.as_secs()]))
+    }
+
+    fn set(mut self, name: &str, value: Value) -> Self {
+        self.settings[name] = value;
+        self
+    }
+
+    /// Returns the worker that runs the handlers. Give it states, hooks, a concurrency and the like.
+    pub fn worker(self) -> Worker {
+        let Self { worker, handlers, ignored, retry, mut settings } = self;
+        settings["handlers"] = handlers.into();
+        settings["ignore"] = ignored.into();
+        settings["attempts"] = retry.max_attempts().clamp(1, i32::MAX as u32).into();
+        Worker { events: Some(settings), ..worker }
+    }
+}
+
+impl Worker {
+    pub(super) fn has_options_of_jobs(&self) -> bool {
+        self.handlers.values().any(|handler| handler.queue.is_some())
+            || self.queues.len() > 1
+            || self.is_ordered
+            || self.keep_finished.is_some()
+            || !self.rates.is_empty()
+            || !matches!(self.dead_letter_copies, DeadLetterCopies::Unchanged)
+    }
+}
