@@ -35,9 +35,9 @@ export function planCommands(plan: PlanRequest): Commands {
     ].filter(([, , value]) => value !== undefined && value !== "")
     const commands: Commands = [
         ["queen dlq", "queen dlq plan" + options(plan) + option("reason", plan.reason) + option("remediation", plan.remediation)
-            + extras.map(([name, , value]) => option(String(name), String(value))).join("")],
+            + extras.map(([name, , value]) => option(String(name), String(value))).join("") + (plan.replayTo ? option("replay-to", plan.replayTo) : "")],
         ["curl", curl("api/v1/dlq/plans", plan)],
-        ["SQL", `SELECT queen.dlq_plan(${sql(plan.reason)}, ${sql(plan.remediation)}, ${argument(plan)}`
+        ["SQL", `SELECT queen.${plan.replayTo ? `dlq_plan_for(${sql(plan.replayTo)}, ` : "dlq_plan("}${sql(plan.reason)}, ${sql(plan.remediation)}, ${argument(plan)}`
             + extras.map(([, name, value]) => `, ${name} => ${typeof value === "number" ? value : sql(String(value))}`).join("") + ");"],
     ]
     // `queen dlq` has no option for this key of the filter.

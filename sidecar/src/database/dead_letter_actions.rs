@@ -24,14 +24,21 @@ pub struct NewPlan {
     pub dry_run: bool,
     /// The corrected payload.
     pub repair: Option<String>,
+    pub replay_to: Option<String>,
 }
 
 impl NewPlan {
-    pub const STATEMENT: Statement = "SELECT queen.dlq_plan($1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
+    const AS_CONFIGURED: Statement = "SELECT queen.dlq_plan($1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
+         coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json)::text";
+    const WITH_CHOICE: Statement = "SELECT queen.dlq_plan_for($14, $1, $2, $3, $4::jsonb, $5, $6, coalesce($7::numeric, 10), \
          coalesce($8, 10), $9, coalesce($10::interval, '24 hours'), coalesce($11, 100000), $12, $13::json)::text";
 
-    pub fn params(&self) -> [Param<'_>; 13] {
-        [
+    pub fn statement(&self) -> Statement {
+        if self.replay_to.is_some() { Self::WITH_CHOICE } else { Self::AS_CONFIGURED }
+    }
+
+    pub fn params(&self) -> Vec<Param<'_>> {
+        let mut params: Vec<Param<'_>> = vec![
             &self.reason,
             &self.remediation,
             &self.ids,
@@ -45,7 +52,11 @@ impl NewPlan {
             &self.max_records,
             &self.dry_run,
             &self.repair,
-        ]
+        ];
+        if self.replay_to.is_some() {
+            params.push(&self.replay_to);
+        }
+        params
     }
 }
 

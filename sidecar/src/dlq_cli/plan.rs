@@ -1,11 +1,11 @@
 use crate::cli_flags::integer;
 use crate::database::dead_letter_actions::NewPlan;
 use crate::database::dead_letters::{HAS_QUEUE, PLAN, PLAN_REPAIR, PLANS};
-use crate::dlq_cli::arguments::{Ids, all_ids, ids};
+use crate::dlq_cli::arguments::{Ids, all_ids, ids, word};
 use crate::dlq_cli::filter::{Selection, check_names};
 use crate::dlq_cli::list::remove_payloads;
 use crate::dlq_cli::outcome::{Failure, Outcome};
-use crate::dlq_cli::plan_steps::{conflating_groups, other_groups, paused_groups, summary};
+use crate::dlq_cli::plan_steps::{audience, conflating_groups, paused_groups, summary};
 use crate::dlq_cli::repair::{self, read_payload};
 use crate::dlq_cli::session::Session;
 use crate::dlq_cli::table::{short, table};
@@ -48,6 +48,9 @@ pub struct Plan {
     /// Send the messages to this partition [default: each to its own partition]
     #[arg(long, value_name = "PARTITION")]
     to_partition: Option<String>,
+    /// Replay to the `group` of each dead letter alone, or to `all` groups [default: the queue option replayTo]
+    #[arg(long, value_name = "group|all", value_parser = word)]
+    replay_to: Option<String>,
     /// Replay this many messages per second
     #[arg(long, default_value = "10", value_parser = rate)]
     rate: f64,
@@ -100,7 +103,7 @@ impl Plan {
         self.expires_in = time_options::interval(db, "--expires-in", &self.expires_in).await?;
         let mut new = self.dry_run()?;
         // Count the selected dead letters in a dry run first, to avoid planning a replay of none.
-        let mut plan = db.call(NewPlan::STATEMENT, &new.params()).await?;
+        let mut plan = db.call(new.statement(), &new.params()).await?;
         if plan["planned"] == 0 {
             check_names(db, &self.selection.filter.queue, &self.selection.filter.consumer_group).await?;
             let span = self.selection.filter.repeat_time_span(&mut plan);
@@ -110,7 +113,7 @@ impl Plan {
         if !self.dry_run {
             new.dry_run = false;
             let overtaken = plan["overtaken"].take();
-            plan = db.call(NewPlan::STATEMENT, &new.params()).await?;
+            plan = db.call(new.statement(), &new.params()).await?;
             plan["overtaken"] = overtaken;
         }
         if !self.show_payload {
@@ -158,6 +161,7 @@ impl Plan {
             expires_in: Some(self.expires_in.clone()),
             max_records: Some(self.max_records),
             dry_run: true,
+            replay_to: self.replay_to.clone(),
             repair: self.repair_file.as_deref().map(read_payload).transpose()?,
         })
     }
@@ -187,7 +191,7 @@ impl Plan {
                  --keep-order skips these dead letters\n"
             );
         }
-        for groups in other_groups(plan).into_iter().chain(conflating_groups(plan)) {
+        for groups in audience(plan).into_iter().chain(conflating_groups(plan)) {
             output += &format!("{groups}\n");
         }
         if let Some(hash) = plan["repairHash"].as_str() {

@@ -149,7 +149,7 @@ pub fn summary(status: &Value) -> String {
     if status["repairHash"].is_string() {
         lines.push(format!("the plan is for a repair with a payload whose SHA-256 is {}", name(&status["repairHash"])));
     }
-    lines.extend(other_groups(status));
+    lines.extend(audience(status));
     let canary = &status["canary"];
     if count(canary, "size") > 0 {
         let of = |key: &str| count(canary, key);
@@ -175,9 +175,16 @@ pub fn summary(status: &Value) -> String {
     lines.join("\n").replace("; \n", "\n")
 }
 
-/// Names the groups that get messages of a plan, although the dead letters are another group's.
-pub fn other_groups(plan: &Value) -> Option<String> {
-    list_groups("other groups also get the messages, even if they have processed them", &plan["otherGroups"])
+/// Says who gets the messages of a plan.
+pub fn audience(plan: &Value) -> Vec<String> {
+    let is_for_group = plan["replayTo"] == "group";
+    let rebuilds = "a group that starts later, as for a rebuild, gets the repair only with --replay-to all";
+    let lines = [
+        list_groups("only the group that has failed gets each message", &plan["failedGroups"]).filter(|_| is_for_group),
+        list_groups("other groups also get the messages, even if they have processed them", &plan["otherGroups"]),
+        (is_for_group && plan["repairHash"].is_string()).then(|| rebuilds.to_owned()),
+    ];
+    lines.into_iter().flatten().collect()
 }
 
 pub fn conflating_groups(plan: &Value) -> Option<String> {

@@ -60,7 +60,7 @@ pub async fn send_repair(context: Context, Path(id): Path<String>, body: Bytes) 
 }
 
 pub async fn create(context: Context, body: Bytes) -> HandlerResult {
-    const KEYS: [&str; 13] = [
+    const KEYS: [&str; 14] = [
         "reason",
         "remediation",
         "ids",
@@ -74,6 +74,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         "maxRecords",
         "dryRun",
         "repair",
+        "replayTo",
     ];
     let [
         reason,
@@ -89,6 +90,7 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         max_records,
         dry_run,
         repair,
+        replay_to,
     ] = json_body::strict_object(&body, &KEYS)?;
     let filter = context.filter(filter).await?;
     let new = NewPlan {
@@ -105,8 +107,9 @@ pub async fn create(context: Context, body: Bytes) -> HandlerResult {
         max_records: integer(max_records, "maxRecords")?,
         dry_run: json_body::flag(dry_run, "dryRun")?,
         repair: repair.map(str::to_owned),
+        replay_to: json_body::any_text(replay_to, "replayTo")?,
     };
-    let mut plan = context.call(CallKind::Expensive, NewPlan::STATEMENT, &new.params()).await?;
+    let mut plan = context.call(CallKind::Expensive, new.statement(), &new.params()).await?;
     filter.repeat_time_span(&mut plan);
     if new.dry_run {
         plan["effect"] = effect(&context, &new).await;

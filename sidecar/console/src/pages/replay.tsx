@@ -12,7 +12,7 @@ import { At, Facts, Link, Problem, Show, Since } from "../parts/basics.tsx"
 import { Confirm } from "../parts/confirm.tsx"
 import { CopyAs } from "../parts/copy-as.tsx"
 import { PauseButton } from "../parts/group.tsx"
-import { OtherGroups } from "../parts/other-groups.tsx"
+import { OnlyFailedGroups, OtherGroups } from "../parts/other-groups.tsx"
 import { OutcomeTag } from "../parts/outcome.tsx"
 import { Pager } from "../parts/pager.tsx"
 import { Examples, effectOf, orderOf } from "../parts/plan-form.tsx"
@@ -99,6 +99,7 @@ function Approval({ plan, records, loaded }: { plan: PlanStatus; records: PlanRe
                     ["Order", check.data && orderOf(check.data)],
                     ["Effect", check.data && effectOf(check.data)],
                 ]} />
+                <OnlyFailedGroups of={plan} />
                 <OtherGroups of={plan.otherGroups} />
                 {plan.repairHash && <RepairChanges plan={plan} loaded={repair} />}
                 <label>Note for the audit log
@@ -185,6 +186,7 @@ function Actions({ plan, records, loaded }: { plan: PlanStatus; records: PlanRec
     return <section>
         {plan.repairHash && !ended && <RepairChanges plan={plan} loaded={repair} />}
         {!waitsForApproval(plan) && (state === "planned" || state === "approved") && <p>No message has been replayed yet. {plan.approvedBy && "The planner or another person can start the replay."}</p>}
+        <OnlyFailedGroups of={plan} />
         {!ended && <OtherGroups of={plan.otherGroups} />}
         {state === "done" && plan.moved > 0 && <p>The messages are in their queues again. A message that fails again becomes a new <Link to={{ page: "dead-letters", params: {} }}>dead letter</Link>.</p>}
         {state === "running" && <p>About {duration(Math.max(1, (plan.phase === "canary" ? canary.remaining : remaining) / plan.rate))} left.</p>}

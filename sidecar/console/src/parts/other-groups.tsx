@@ -22,3 +22,12 @@ export function ConflatingGroups({ of }: { of: Groups }) {
     if (!of?.count) return null
     return <p class="hold">With conflation, <Names of={of} /> will get these old messages after the newest ones.</p>
 }
+
+/** Says that a replay spares the other groups. */
+export function OnlyFailedGroups({ of }: { of: Partial<Pick<PlanStatus, "replayTo" | "failedGroups" | "repairHash">> }) {
+    if (of.replayTo !== "group" || !of.failedGroups?.count) return null
+    return <p>
+        Delivered only to <Names of={of.failedGroups} />{of.failedGroups.count > 1 && ", each its own"}. No other group gets it.
+        {of.repairHash && " A group that starts later, as for a rebuild, gets the original. Only a repair for all groups reaches it."}
+    </p>
+}

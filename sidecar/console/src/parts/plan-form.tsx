@@ -9,13 +9,13 @@ import { sample } from "../sample.ts"
 import { trimmed, typedDecimal, typedInteger } from "../typed.ts"
 import { Link, Problem } from "./basics.tsx"
 import { CopyAs } from "./copy-as.tsx"
-import { ConflatingGroups, OtherGroups } from "./other-groups.tsx"
+import { ConflatingGroups, OnlyFailedGroups, OtherGroups } from "./other-groups.tsx"
 
 const TYPING_PAUSE = 400
 
 /** Plans a replay. The summary is the server's answer to a dry run of the same request. */
 export function PlanForm({ selection, title, back }: { selection: Selection; title: string; back: () => void }) {
-    const [form, setForm] = useState({ reason: "", remediation: "", rate: "10", canary: "10", toQueue: "", toPartition: "", leaveOut: false })
+    const [form, setForm] = useState({ reason: "", remediation: "", rate: "10", canary: "10", toQueue: "", toPartition: "", replayTo: "", leaveOut: false })
     const [refused, setRefused] = useState("")
     const [busy, setBusy] = useState(false)
     const first = useRef<HTMLInputElement>(null)
@@ -29,7 +29,7 @@ export function PlanForm({ selection, title, back }: { selection: Selection; tit
         ...selection,
         ...(selection.filter && form.leaveOut && { filter: { ...selection.filter, overtaken: "no" } }),
         reason: form.reason, remediation: form.remediation, rate: typedDecimal(form.rate), canary: typedInteger(form.canary),
-        ...(toQueue && { toQueue }), ...(toPartition && { toPartition }),
+        ...(toQueue && { toQueue }), ...(toPartition && { toPartition }), ...(form.replayTo && !toQueue && { replayTo: form.replayTo }),
     }
     // The texts do not change the result, and the server refuses blank ones.
     const current = JSON.stringify({ ...request, reason: "dry run", remediation: "dry run" })
@@ -75,6 +75,11 @@ export function PlanForm({ selection, title, back }: { selection: Selection; tit
         </details>
         {error ? <Problem text={error.text} /> : slow && <p class="quiet" role="status">Counting the messages…</p>}
         {result && !error && <PlanSummary result={result} request={request}>
+            {!toQueue && (result.otherGroups.count > 0 || result.replayTo !== "all" || form.replayTo) && <label class="check">
+                <input type="checkbox" checked={(form.replayTo || result.replayTo) === "group"}
+                    onChange={event => setForm({ ...form, replayTo: event.currentTarget.checked ? "group" : "all" })} />
+                Deliver only to the group that has failed
+            </label>}
             {selection.filter && (result.overtaken?.count > 0 || form.leaveOut) && <label class="check">
                 <input type="checkbox" checked={form.leaveOut} onChange={event => setForm({ ...form, leaveOut: event.currentTarget.checked })} />
                 Leave out messages that would change the order
@@ -103,6 +108,7 @@ function PlanSummary({ result, request, children }: { result: PlannedReplay; req
         {span && <p>{span}</p>}
         {first > 0 && first < planned && <p>{number(first)} {first === 1 ? "goes" : "go"} first. Then the replay stops until a person continues it.</p>}
         <p>{needsApproval ? "Another person has to approve it." : "Nothing moves before you start it."}</p>
+        <OnlyFailedGroups of={result} />
         <OtherGroups of={result.otherGroups} />
         <ConflatingGroups of={result.conflatingGroups} />
         <Effect of={result} />
