@@ -2,13 +2,14 @@
 
 use crate::cli_flags::{self, integer};
 use crate::config::Config;
-use crate::dlq_cli::{Dlq, Failure, Outcome};
+use crate::dlq_cli::{Dlq, Failure, Outcome, run_to_end};
 use crate::environment;
+use crate::message_cli::{Push, Tail};
 use crate::server;
 use clap::{CommandFactory, Parser};
 use std::time::Duration;
 
-/// Run the HTTP server of queen, a message broker inside PostgreSQL, or manage queen's dead letters
+/// Run the HTTP server of queen, a message broker inside PostgreSQL, or work with its messages and dead letters
 #[derive(Parser)]
 #[command(name = "queen", version, arg_required_else_help = true)]
 enum Cli {
@@ -26,6 +27,10 @@ enum Cli {
     /// List dead letters, plan and run replays
     #[command(arg_required_else_help = true)]
     Dlq(Box<Dlq>),
+    /// Store each line of a JSON Lines file as a message: all of them, or none
+    Push(Push),
+    /// Print the newest messages of a queue as JSON Lines, without consuming them
+    Tail(Tail),
 }
 
 /// Loads secret settings from their files, parses the command line, and runs the chosen subcommand.
@@ -36,12 +41,9 @@ pub fn run() -> Outcome {
     let arguments: Vec<_> = std::env::args_os().collect();
     let parsed = Cli::try_parse_from(&arguments);
     match parsed.unwrap_or_else(|error| cli_flags::name_variable(error, &command, &arguments).exit()) {
-        Cli::Dlq(dlq) => {
-            if let Some(warning) = environment::password_warning() {
-                Failure::failed(warning).warn();
-            }
-            dlq.run()
-        }
+        Cli::Dlq(dlq) => run_to_end(dlq.run()),
+        Cli::Push(push) => run_to_end(push.run()),
+        Cli::Tail(tail) => run_to_end(tail.run()),
         Cli::Serve(config) => server::run(*config).map_err(Failure::failed),
         Cli::Health { port, timeout_seconds } => check_health(port, Duration::from_secs(timeout_seconds)),
     }

@@ -28,6 +28,7 @@ pub mod logging;
 pub mod long_poll;
 pub mod maintenance_mode;
 pub mod memory;
+mod message_cli;
 pub mod metrics;
 pub mod middleware;
 pub mod people;

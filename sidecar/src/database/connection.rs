@@ -129,12 +129,8 @@ impl Connection {
         self.defaults.lock().are_ordinary
     }
 
-    /// Runs `work` in a transaction, without a round trip of its own. So `work` must send all its statements when it is
-    /// first polled.
-    pub(super) async fn in_transaction<T>(
-        &self,
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, StatementError> {
+    /// Returns the statements that begin a transaction with ordinary defaults.
+    pub fn begin_statement(&self) -> String {
         let Defaults { are_ordinary, is_read_only_primary } = *self.defaults.lock();
         let mut begin = "BEGIN ISOLATION LEVEL READ COMMITTED".to_owned();
         if is_read_only_primary {
@@ -143,6 +139,16 @@ impl Connection {
         if !are_ordinary {
             begin.extend(FORMATS.map(|(name, value)| format!("; SET LOCAL {name} = '{value}'")));
         }
+        begin
+    }
+
+    /// Runs `work` in a transaction, without a round trip of its own. So `work` must send all its statements when it is
+    /// first polled.
+    pub(super) async fn in_transaction<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, StatementError> {
+        let begin = self.begin_statement();
         match tokio::join!(biased; self.batch_execute(&begin), work, self.batch_execute("COMMIT")) {
             (Err(error), Err(later), _) if later.code() == Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => {
                 Err(error.into())

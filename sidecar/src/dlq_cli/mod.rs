@@ -25,7 +25,7 @@ use crate::database::dead_letters::{APPROVE, CANCEL, PAUSE, RESUME, RUN, SEND_RE
 use crate::database::shards::MissingShards;
 use clap::{Args, Subcommand};
 pub use outcome::{Failure, Outcome};
-use session::Session;
+pub use session::Session;
 
 /// Arguments of `queen dlq`.
 #[derive(Args)]
@@ -129,19 +129,23 @@ Examples:
     Events(events::Events),
 }
 
-impl Dlq {
-    pub fn run(self) -> Outcome {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|e| Failure::failed(format!("cannot start the runtime: {e}")))?;
-        let (outcome, missing) = runtime.block_on(MissingShards::collect(Box::pin(self.run_command())));
-        if !missing.is_empty() {
-            Failure::failed(format!("the result may be incomplete, because {missing}")).warn();
-        }
-        outcome
+/// Runs a command that works on the database with its user's own login.
+pub fn run_to_end(command: impl Future<Output = Outcome>) -> Outcome {
+    if let Some(warning) = crate::environment::password_warning() {
+        Failure::failed(warning).warn();
     }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|e| Failure::failed(format!("cannot start the runtime: {e}")))?;
+    let (outcome, missing) = runtime.block_on(MissingShards::collect(Box::pin(command)));
+    if !missing.is_empty() {
+        Failure::failed(format!("the result may be incomplete, because {missing}")).warn();
+    }
+    outcome
+}
 
-    async fn run_command(self) -> Outcome {
-        let db = &Session::open(self.database_url.as_deref(), self.json).await?;
+impl Dlq {
+    pub async fn run(self) -> Outcome {
+        let db = &Session::open("queen dlq", self.database_url.as_deref(), self.json).await?;
         match self.command {
             Command::List(command) => command.run(db).await,
             Command::Show(command) => command.run(db).await,

@@ -16,10 +16,10 @@ pub struct Session {
 }
 
 impl Session {
-    pub async fn open(url: Option<&str>, prints_json: bool) -> Result<Session, Failure> {
+    pub async fn open(program: &'static str, url: Option<&str>, prints_json: bool) -> Result<Session, Failure> {
         let missing = || Failure::usage("no database is given: set DATABASE_URL or --database-url");
         let url = url.filter(|url| !url.is_empty()).ok_or_else(missing)?;
-        let target = Target::new(url, "queen dlq").map_err(Failure::usage)?;
+        let target = Target::new(url, program).map_err(Failure::usage)?;
         let opened = target.open().await;
         target.warnings().into_iter().for_each(|warning| Failure::failed(warning).warn());
         let client = opened.map_err(|error| {

@@ -20,17 +20,26 @@ pub enum EncodingError {
 
 /// Decodes UTF-8, or UTF-16 as Notepad and PowerShell write it, and drops the byte order mark. Line ends and spaces stay.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // No text has a NUL, so this is UTF-16 without a mark that begins with an ASCII character.
-        [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
+    let mark = utf16_mark(bytes)?;
+    let rest = bytes.strip_prefix(mark).unwrap_or(bytes);
+    match mark {
+        [0xff, _] => utf16(rest, u16::from_le_bytes),
+        [0xfe, _] => utf16(rest, u16::from_be_bytes),
         _ => {
             let text = std::str::from_utf8(bytes).map_err(|error| EncodingError::NotUtf8(error.valid_up_to() + 1))?;
             Ok(Cow::Borrowed(without_mark(text)))
         }
+    }
+}
+
+/// Returns the byte order mark for a text in UTF-16 that begins with these bytes, and nothing for one in UTF-8.
+pub(super) fn utf16_mark(start: &[u8]) -> Result<&'static [u8], EncodingError> {
+    // No text has a NUL, so one beside an ASCII character shows UTF-16 without a mark.
+    match start {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Ok(&[0xff, 0xfe]),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Ok(&[0xfe, 0xff]),
+        _ => Ok(&[]),
     }
 }
 
