@@ -37,6 +37,7 @@ shellcheck --external-sources "${shell[@]}" || status=1
 mypy=("$python/mypy" --no-error-summary --cache-dir "$PWD/target/mypy")
 (cd clients/python && "${mypy[@]}") || status=1
 (cd examples/fastapi && "${mypy[@]}" --strict .) || status=1
+(cd examples/orders && "${mypy[@]}" --strict .) || status=1
 # Django has no annotations.
 (cd examples/django && "${mypy[@]}" --strict --ignore-missing-imports --allow-subclassing-any .) || status=1
 # One at a time, because scripts in different folders may have the same name.

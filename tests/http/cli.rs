@@ -68,6 +68,10 @@ impl DeadLetterDatabase {
     }
 
     pub fn queen_with(&self, login: &str, arguments: &[&str], input: &str) -> CommandResult {
+        self.run(login, &[&["dlq"], arguments].concat(), input.as_bytes())
+    }
+
+    pub fn start(&self, login: &str, arguments: &[&str]) -> std::process::Child {
         let cluster = shared_cluster();
         let url = format!(
             "host={} port={} user={login} dbname={}",
@@ -75,8 +79,7 @@ impl DeadLetterDatabase {
             cluster.port(),
             self.database
         );
-        let mut child = Command::new(program())
-            .arg("dlq")
+        Command::new(program())
             .args(arguments)
             .env_clear()
             .env("DATABASE_URL", url)
@@ -84,9 +87,13 @@ impl DeadLetterDatabase {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap();
+            .unwrap()
+    }
+
+    pub fn run(&self, login: &str, arguments: &[&str], input: &[u8]) -> CommandResult {
+        let mut child = self.start(login, arguments);
         // This fails if the command ends without reading its input.
-        _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+        _ = child.stdin.take().unwrap().write_all(input);
         let output = child.wait_with_output().unwrap();
         CommandResult {
             code: output.status.code().unwrap_or(-1),
@@ -538,4 +545,17 @@ async fn a_dead_letter_is_shown_with_its_job_and_the_lines_of_its_traceback() {
     for part in ["job             bill\n", "traceback       outer\n                inner\n"] {
         assert!(shown.expect(0).contains(part), "{shown:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_says_who_gets_its_messages() {
+    let db = DeadLetterDatabase::create(1, json!({})).await;
+    shared_cluster().psql(&db.database, "SELECT queen.configure_group('q', 'other')");
+    let plan = |choice: &str| {
+        db.queen("postgres", &[&["plan", "--queue", "q", "--replay-to", choice][..], &REASON_OPTIONS].concat())
+    };
+    let for_group = plan("Group").expect(0).to_owned();
+    assert!(for_group.contains("gets each message: g of q") && !for_group.contains("other of q"), "{for_group}");
+    assert!(plan("all").expect(0).contains("processed them: other of q"));
+    plan("g").expect(2);
 }

@@ -7,6 +7,7 @@ mod admin_routes;
 mod batching;
 mod cli;
 mod cli_input;
+mod cli_messages;
 mod configure;
 mod connection_strings;
 mod connections;

@@ -18,6 +18,7 @@ mod reports;
 mod restarts;
 mod results;
 mod sqlx;
+mod subscribers;
 mod support;
 mod transactions;
 mod vectors;

@@ -4,8 +4,10 @@ use crate::reference::outcomes::Outcomes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Options that no history sets, each with the reason.
-const OPTIONS_LEFT_OUT: &[(&str, &str)] =
-    &[("requireDiscardApproval", "only refuses calls of operators, and changes no delivery")];
+const OPTIONS_LEFT_OUT: &[(&str, &str)] = &[
+    ("requireDiscardApproval", "only refuses calls of operators, and changes no delivery"),
+    ("replayTo", "is drawn and judged in neighbours.rs"),
+];
 
 /// Volatile functions that no history calls, with the reason.
 const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
@@ -23,6 +25,7 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "writes only a table of its own, which no delivery reads",
     ),
     ("flow_state job_result wait_job", "only reads; the checks of outcomes and flows compare what it reads"),
+    ("declare_events dlq_plan_for pop_events", "is called and judged in neighbours.rs"),
     ("problems", "only reads"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_export dlq_record_reveal", "reads, and at most adds to the audit log"),

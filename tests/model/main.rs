@@ -7,6 +7,7 @@ mod verdict;
 mod connection;
 mod coverage;
 mod history;
+mod neighbours;
 mod options;
 mod random;
 mod reference;
@@ -15,6 +16,7 @@ mod themes;
 mod time;
 
 use history::History;
+use neighbours::{Protection, first_difference};
 use runner::{Report, Steps, side_by_side, start_cluster};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -83,5 +85,24 @@ fn a_seed_repeats_its_history() {
     for seed in selected_seeds().unwrap_or(vec![1, 2]) {
         let [first, second] = [seed; 2].map(|seed| Report::of(seed, History::run).trace);
         assert!(first == second, "seed {seed}\n{}", queen_tests::compare::diff(&first, &second));
+    }
+}
+
+#[test]
+fn groups_do_not_affect_each_other() {
+    let cluster = start_cluster();
+    for seed in selected_seeds().unwrap_or((0..16).collect()).into_iter().chain(fresh_seeds()) {
+        if let Some(difference) = first_difference(&cluster, seed, Protection::Full) {
+            panic!("QUEEN_MODEL_SEED={seed} repeats this history:\n{difference}");
+        }
+    }
+}
+
+#[test]
+fn groups_affect_each_other_without_either_of_the_options() {
+    let cluster = start_cluster();
+    for protection in [Protection::ReplaysReachAll, Protection::NoOwnOptions] {
+        let found = (0..8).find_map(|seed| first_difference(&cluster, seed, protection)).expect("a difference");
+        println!("{protection:?}: {}", found.rsplit("\n\n").next().unwrap_or_default());
     }
 }

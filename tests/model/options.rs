@@ -57,6 +57,10 @@ pub const OPTIONS: &[Values] = &[
     ("ttl", &["3600", "1"]),
 ];
 
+/// The options that a group can have of its own.
+pub const OF_GROUPS: [&str; 7] =
+    ["parallel", "concurrency", "partitionConcurrency", "rateLimit", "ratePeriodSeconds", "maxDeliveries", "deadlines"];
+
 /// Draws all options.
 pub fn draw_all(random: &mut Random, theme: &Theme) -> Map<String, Value> {
     OPTIONS.iter().map(|option| draw(random, theme, option)).collect()

@@ -1,4 +1,4 @@
-"""Stores where groups start and what they have missed, under a tenant of its own."""
+"""Stores where groups start, what they have missed and what is their own, under a tenant of its own."""
 
 import time
 
@@ -8,6 +8,23 @@ from database import Database
 TENANT = "00000000-0000-4000-8000-0000000000f3"
 POLL = "SELECT transaction_id FROM queen.pop_matching('shop', 'paid', consumer_group => 'audit')"
 DELETED = "SELECT deleted_unread FROM queen.consumer_groups WHERE queue = 'brief'"
+SUBSCRIBER = '{"handlers": [{"types": ["a"]}]}'
+
+
+def fill_services(db):
+    db.configure("services", replayTo="group")
+    db.rows("""SELECT queen.configure_group('services', 'failed', '{"rateLimit": 77}')""")
+    db.rows("""SELECT queen.declare_events('services', 'subscriber', '{"handlers": [{"types": ["a", "b"]}]}')""")
+    db.push("services", "one", "original", {"type": "b"})
+    db.rows("SELECT queen.ack(partition_id, transaction_id, 'dlq', 'failed') FROM queen.pop('services', 'failed')")
+    db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('services')")
+
+
+def check_services(db):
+    expect(77, db.one("SELECT queen.configure_group('services', 'failed') -> 'rateLimit'"))
+    expect(1, len(db.pop("services", "failed", 9)))
+    handle = f"SELECT count(queen.ack_lease(lease_id)) FROM queen.pop_events('services', 'subscriber', '{SUBSCRIBER}')"
+    expect([1, 0], [db.one(handle), db.one(handle)])
 
 
 def fill_starts(db, facts):
@@ -18,6 +35,7 @@ def fill_starts(db, facts):
             producer.rows("""SELECT queen.push_batch('[{"queue": "late", "payload": 2, "transactionId": "open"}]')""")
             db.pop("late", "g", mode="new")
 
+        fill_services(db)
         db.rows(POLL)
         db.push("shop.paid", "Default", "first", 1)
 
@@ -39,3 +57,4 @@ def check_starts(db):
         expect([{"transaction_id": "open"}], db.pop("late", "g", 9, mode="new"))
         expect("first", db.one(POLL))
         expect(1, db.one(DELETED))
+        check_services(db)

@@ -15,11 +15,14 @@ mod random_faults;
 mod router;
 #[path = "programs/flow.rs"]
 mod rust_flow_worker;
+#[path = "programs/subscriber.rs"]
+mod rust_subscriber;
 #[path = "programs/worker.rs"]
 mod rust_worker;
 mod scene;
 mod sessions;
 mod signals;
+mod subscribers;
 mod typescript;
 mod watching;
 
@@ -33,6 +36,8 @@ pub struct Language {
     name: &'static str,
     /// The program and its arguments. It starts in the folder of the workspace.
     command: &'static [&'static str],
+    /// The argument with which the same program runs a subscriber.
+    subscriber: &'static str,
     /// Its file in `programs/deploy/`.
     main_file: &'static str,
     /// What the traceback of a failed job contains, if ordinary errors of the language have one.
@@ -46,6 +51,7 @@ const LANGUAGES: &[Language] = &[
     Language {
         name: "python",
         main_file: "main.py",
+        subscriber: "tests/workers/programs/subscriber.py",
         command: &[PYTHON, "tests/workers/programs/worker.py"],
         traceback: Some("worker.py\", line "),
         has_defaults_of_0_1_0: true,
@@ -54,6 +60,7 @@ const LANGUAGES: &[Language] = &[
     Language {
         name: "rust",
         main_file: "main.rs",
+        subscriber: RUST_SUBSCRIBER,
         command: &["/proc/self/exe", RUST_WORKER],
         traceback: None,
         has_defaults_of_0_1_0: true,
@@ -62,6 +69,7 @@ const LANGUAGES: &[Language] = &[
     Language {
         name: "typescript",
         main_file: "main.ts",
+        subscriber: "clients/typescript/build/suite-subscriber.js",
         command: &[NODE, "clients/typescript/build/suite-worker.js"],
         traceback: Some("suite-worker.js:"),
         has_defaults_of_0_1_0: false,
@@ -77,6 +85,7 @@ const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/node/bin/node
 
 /// With this argument, this program is the worker in Rust.
 const RUST_WORKER: &str = "--rust-worker";
+const RUST_SUBSCRIBER: &str = "--rust-subscriber";
 const RUST_FLOW_WORKER: &str = "--rust-flow-worker";
 
 fn is_long() -> bool {
@@ -112,6 +121,10 @@ fn main() -> ExitCode {
             rust_flow_worker::main();
             return ExitCode::SUCCESS;
         }
+        Some(RUST_SUBSCRIBER) => {
+            rust_subscriber::main();
+            return ExitCode::SUCCESS;
+        }
         _ => {}
     }
     let outages = trials![Route::Router; lost_shards::{
@@ -141,6 +154,14 @@ fn suite(route: Route) -> Vec<Trial> {
             by_default_a_job_waits_only_while_another_worker_knows_it,
             with_a_wait_of_0_an_unknown_job_dies_at_once,
             jobs_that_no_worker_learns_die_after_the_wait,
+        },
+        subscribers::{
+            events_keep_their_order_and_foreign_ones_are_passed,
+            a_failed_batch_costs_only_the_event_that_fails,
+            a_batch_comes_again_after_a_stop_a_deferral_and_a_kill,
+            a_handlers_transaction_has_its_effect_once_although_events_come_again,
+            a_rollout_that_adds_a_type_and_its_rollback_lose_no_event,
+            events_of_the_cloudevents_sdk_reach_a_handler,
         },
         watching::{
             the_probe_fails_if_cancelled_jobs_hold_all_places,

@@ -20,6 +20,7 @@ const PROCESS_ONCE: Reason = Reason::Refused("queen.process_once('task', gen_ran
 
 /// All other cases run through a router, also new ones.
 const LEFT_OUT: &[(&str, Reason)] = &[
+    ("a_handlers_transaction_has_its_effect_once_although_events_come_again", PROCESS_ONCE),
     ("first_time_is_true_once_in_each_group", PROCESS_ONCE),
     ("first_time_ignores_a_causation_id_of_the_producer", PROCESS_ONCE),
     ("first_time_is_false_for_a_job_that_release_0_1_0_has_done", PROCESS_ONCE),
@@ -35,6 +36,7 @@ const LEFT_OUT: &[(&str, Reason)] = &[
 /// The cases that also run without `QUEEN_LONG=1`.
 const SHORT: &[&str] = &[
     "an_idle_worker_does_not_pop_between_its_waits",
+    "a_failed_batch_costs_only_the_event_that_fails",
     "sessions_may_be_read_only_by_default",
     "ordered_workers_keep_the_order_of_ten_partitions_through_failures_and_deferrals",
     "all_share_one_queue_and_one_rate_limit_and_run_each_job_once",

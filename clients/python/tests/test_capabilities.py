@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from queen_jobs import Worker, hooks, job
+from queen_jobs import Subscriber, Worker, hooks, job
 from queen_jobs.command import _parser
 from queen_jobs.enqueue import Options
 
@@ -81,6 +81,11 @@ def offered() -> dict[str, dict[str, set[str]]]:
             "Python": set(Options.__optional_keys__),
             "Django": set(django["Enqueue"]),
             "TypeScript": members("enqueue.ts", "EnqueueOptions"),
+        },
+        "Subscribers": {
+            "Rust": builders("worker/subscriber.rs", "impl Subscriber {") - {"worker"},
+            "Python": (parameters(Subscriber) | parameters(Subscriber.on)) - {"self", "options"},
+            "TypeScript": members("subscriber.ts", "SubscriberOptions") | members("subscriber.ts", "HandlerOptions<Event>"),
         },
         "Hooks": {
             "Rust": found(r"^pub fn (\w+)", "crates/queen-jobs/src/hooks.rs"),

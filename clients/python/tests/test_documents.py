@@ -114,3 +114,16 @@ def test_the_excerpts_are_those_of_the_example_projects() -> None:
 def test_all_packages_have_the_same_version() -> None:
     cargo = tomllib.loads((ROOT / "Cargo.toml").read_text())
     assert version("queen-jobs") == cargo["workspace"]["package"]["version"]
+
+
+def test_the_subscribers_of_the_documents_run() -> None:
+    first, second = examples("README.md")
+    readme = first[: first.index("with psycopg")] + second.replace("run(database)", "run(database, until_empty=True)")
+    guide = "".join(examples("docs/guides/events.md"))
+    guide += "analytics.run(database, until_empty=True); test_an_order_is_reserved()"
+    for program, output in (
+        (readme, "An account for ada@example.com\n"),
+        (guide, "reserved for order 7\n2 events\nreserved for order 7\n"),
+    ):
+        result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120)
+        assert (result.returncode, result.stdout) == (0, output), result.stderr

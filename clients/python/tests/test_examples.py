@@ -531,3 +531,27 @@ def test_one_trace_leads_from_a_request_to_its_task(shop: Project) -> None:
     spans = [line.split()[1:] for line in lines if line.startswith("span ")]
     assert [kind for kind, _ in spans] == ["PRODUCER", "SERVER", "CONSUMER"]
     assert len({trace for _, trace in spans}) == 1
+
+
+SUBSCRIBER = """
+from django.db import connection, transaction
+from queen_jobs import Subscriber, current_job, publish
+
+audit = Subscriber("events", "audit")
+
+@audit.on("Paid")
+def note(event):
+    with transaction.atomic():
+        if current_job().first_time(connection):
+            publish(connection, "noted", event)
+        current_job().complete(connection)
+"""
+
+
+@pytest.mark.parametrize("only", [[], ["--queue", "events"]])
+def test_the_command_of_django_runs_subscribers(shop: Project, only: list[str]) -> None:
+    shop.append("shop/events.py", SUBSCRIBER)
+    shop.database.execute("""SELECT queen.push('events', '{"type": "Paid"}')""")
+    output = shop.run("manage.py", "queen_worker", "shop.events", "--until-empty", *only)
+    assert value(shop.database, "SELECT json_agg(payload) FROM queen.messages('noted')") == [{"type": "Paid"}], output
+    assert value(shop.database, "SELECT count(*) FROM queen.workers") == (1 if only else 2)

@@ -59,11 +59,12 @@ before(() => {
     symlinkSync(`${PACKAGE}/node_modules/${scope}`, `${folder}/node_modules/${scope}`);
   const readme = readFileSync(`${PACKAGE}/README.md`, "utf8");
   const blocks = Array.from(readme.matchAll(/^```ts\n(.*?)^```/gms), ([, code]) => code ?? "");
-  assert.equal(blocks.length, 9);
-  const [first = "", jobs, exactlyOnce, results, flows, server, hooks, integrations, tests] = blocks;
+  assert.equal(blocks.length, 10);
+  const [first = "", jobs, exactlyOnce, results, flows, server, hooks, integrations, tests, events] = blocks;
   const definitions = first.slice(0, first.indexOf("await "));
   const programs = {
     first: [first],
+    events: [definitions, events],
     jobs: [definitions, jobs, exactlyOnce, tests],
     server: [definitions, hooks, integrations, 'await welcome.enqueue(pool, { to: "web@example.com" });', server],
     results: [
@@ -117,6 +118,13 @@ test("the README's first program survives a restart, and ends with its worker", 
 test("the README's result and flow work", async () => {
   await withProgram("readme-results", async ({ prints, signal }) => {
     for (const text of ["3 words", "2 of 2 texts are counted"]) await prints(text);
+    signal();
+  });
+});
+
+test("the README's subscriber works", async () => {
+  await withProgram("readme-events", async ({ prints, signal }) => {
+    await prints("order 7 is InventoryReserved");
     signal();
   });
 });

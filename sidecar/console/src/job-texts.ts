@@ -15,7 +15,7 @@ export const REASONS: Record<NonNullable<BehindReason>, { tag: string; text: str
     no_worker: { tag: "no worker", text: "No worker takes its messages." },
     slow: { tag: "slow", text: "Its workers do not keep up." },
     rate_limit: { tag: "rate limit", text: "The rate limit holds its messages back." },
-    concurrency_limit: { tag: "concurrency limit", text: "It runs as many jobs as the queue allows." },
+    concurrency_limit: { tag: "concurrency limit", text: "It runs as many jobs as its limit allows." },
     retry_pause: { tag: "retry pause", text: "Failed messages wait for their next attempt." },
 }
 

@@ -53,7 +53,7 @@ impl Backlog {
         } else if (1..=progress.processing).contains(&options.concurrency_limits().partition.into()) {
             self.in_full_partitions += due.messages;
         }
-        let delay = i64::from(queue.options.hold_seconds()) * 1_000_000;
+        let delay = i64::from(options.hold_seconds()) * 1_000_000;
         let new_since = due.first.and_then(|offset| stored.stored_at(tables, offset)).map(|time| time + delay);
         self.due_since = [self.due_since, due.again_since, new_since].into_iter().flatten().min();
         if self.pids.len() <= MAX_SEARCHED {

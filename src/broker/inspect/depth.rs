@@ -128,7 +128,7 @@ fn count_partitions(
                     depth.add(tables, &mut stored, &progress);
                 }
                 if wanted == Wanted::All {
-                    depth.backlog.add(tables, queue, group, &mut stored, &progress);
+                    depth.backlog.add(tables, &group.options(queue), &mut stored, &progress);
                 }
                 slowest.consider(group, progress);
             }

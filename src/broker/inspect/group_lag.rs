@@ -72,8 +72,8 @@ pub fn of_groups(tables: &Tables, queue: &Queue, filter: &WorstFilter<'_>) -> Re
             let Some(progress) = progress else { continue };
             let oldest = stored.oldest_unsettled_at(tables, &progress);
             lag.pending += progress.pending;
-            let options = lag.group.as_ref().map_or(&queue.options, |group| group.options(queue));
-            lag.backlog.add(tables, options, stored, &progress);
+            let options = lag.group.as_ref().map_or_else(|| queue.options.clone(), |group| group.options(queue));
+            lag.backlog.add(tables, &options, stored, &progress);
             lag.processing += progress.processing;
             lag.oldest_unsettled_at = lag.oldest_unsettled_at.into_iter().chain(oldest).min();
             let band = oldest.map_or(0, |time| 1 + LIMITS.partition_point(|limit| now - time >= *limit));

@@ -262,7 +262,7 @@ impl History {
     }
 
     fn judge_parallel_ack(&mut self, state: &State, place: &Place, lease: Option<&str>, ack: &Ack, row: &Value) {
-        let (position, options) = (state.position(place), state.options(place.queue));
+        let (position, options) = (state.position(place), state.options_at(place));
         let offsets: Vec<i64> =
             state.partition(place).stored().iter().filter(|m| m.key == ack.key).map(|m| m.offset).collect();
         let mut leased = position.leases().filter(|(offset, _)| offsets.contains(offset));

@@ -27,7 +27,7 @@ impl History {
         let Place { queue, partition, group_id, .. } = *place;
         let dead_letter = DeadLetter { queue, partition, message, status: "pending", failures };
         self.change(move |state| {
-            state.copied.extend(is_copied.then(|| dead_letter.message.id.clone()));
+            state.copied.extend(is_copied.then(|| (dead_letter.message.id.clone(), (queue, partition))));
             state.dead_letters.insert(key.clone(), dead_letter.clone());
             state.change_group(queue, group_id, |group| group.may_be_paused |= may_pause);
         });

@@ -76,7 +76,7 @@ impl History {
         let position = state.position(place);
         let is_candidate = |message: &Message| {
             let attempts = position.progress(message.offset).attempts;
-            is_undeliverable(message, attempts, state.options(place.queue), self.now).is_possible()
+            is_undeliverable(message, attempts, state.options_at(place), self.now).is_possible()
                 && !delivered.contains(&message.offset)
                 && !self.is_changed_by_others(place, message.offset)
         };
@@ -108,7 +108,7 @@ impl History {
     }
 
     fn judge_taken(&mut self, state: &State, pop: &Pop, place: &Place, taken: &Taken<'_>) {
-        let (options, partition) = (state.options(place.queue), state.partition(place));
+        let (options, partition) = (state.options_at(place), state.partition(place));
         let position = state.position(place);
         ensure!(!state.group_at(place).is_paused, "the pop takes messages of {place}, which is paused");
         if let Some((offset, lease)) = position.ordered_lease() {
@@ -189,7 +189,7 @@ impl History {
         let offsets: Vec<i64> = taken.keys().copied().collect();
         let first = position.unsettled(partition)[0].offset;
         if conflates {
-            let delay = state.options(place.queue).duration("delayedProcessing").unwrap_or(0);
+            let delay = state.options_at(place).duration("delayedProcessing").unwrap_or(0);
             let newer = partition.since(offsets[offsets.len() - 1] + 1).iter().find(|newer| !newer.is_replay());
             let is_newest = newer.is_none_or(|newer| newer.stored_at + delay >= self.now.earliest);
             ensure!(is_newest && taken.values().flatten().count() <= 1, "{offsets:?} is not the newest of {place}");
@@ -288,7 +288,7 @@ impl History {
     }
 
     fn give_up(&mut self, state: &State, place: &Place, offset: i64, failures: i64) {
-        let (options, attempts) = (state.options(place.queue), state.position(place).progress(offset).attempts);
+        let (options, attempts) = (state.options_at(place), state.position(place).progress(offset).attempts);
         let is_late = is_undeliverable(state.partition(place).message(offset), 0, options, self.now).is_possible();
         let is_exhausted = options.limit("maxDeliveries").is_some_and(|limit| attempts >= limit);
         let Progress { lease, was_shared, .. } = state.position(place).progress(offset);
@@ -299,7 +299,7 @@ impl History {
         );
         let outcomes = [is_late.then_some(Outcome::Expired), is_exhausted.then_some(Outcome::Dead)];
         self.end_as(place, offset, Outcomes::from_iter(outcomes.into_iter().flatten()));
-        if state.options(place.queue).keeps_dead_letters() {
+        if state.options_at(place).keeps_dead_letters() {
             self.add_dead_letter(state, place, offset, failures);
         }
     }
@@ -318,7 +318,7 @@ impl History {
         }
         let here = at_work.iter().filter(|(partition, _)| *partition == place.partition).count();
         for (option, count) in [("concurrency", at_work.len()), ("partitionConcurrency", here)] {
-            let limit = state.options(place.queue).limit(option).unwrap_or(i64::MAX);
+            let limit = state.options_at(place).limit(option).unwrap_or(i64::MAX);
             ensure!(count as i64 <= limit, "limit: {option} is {limit}, but {place} works on {at_work:?}");
         }
     }

@@ -71,7 +71,7 @@ impl History {
         }
         let here = at_work.iter().filter(|(partition, _)| *partition == place.partition).count();
         let is_reached =
-            |option, count| state.options(place.queue).limit(option).is_some_and(|limit| count as i64 >= limit);
+            |option, count| state.options_at(place).limit(option).is_some_and(|limit| count as i64 >= limit);
         is_reached("concurrency", at_work.len()) || is_reached("partitionConcurrency", here)
     }
 
@@ -96,7 +96,7 @@ impl History {
             let is_lower = |(other, offsets): &(Place, Vec<i64>)| {
                 other.queue == place.queue && !offsets.is_empty() && rank(other) < rank(place)
             };
-            before.options(place.queue).limit("rateLimit").is_none() || delivered.iter().any(is_lower)
+            before.options_at(place).limit("rateLimit").is_none() || delivered.iter().any(is_lower)
         };
         self.check_emptied(
             before,
@@ -119,7 +119,7 @@ impl History {
         // A message that may be poison comes alone.
         let has_suspect = |place: &Place| {
             let has_delivered = before.position(place).messages.values().any(|one| one.attempts > 0);
-            before.options(place.queue).limit("maxDeliveries").is_some_and(|limit| limit == 1 || has_delivered)
+            before.options_at(place).limit("maxDeliveries").is_some_and(|limit| limit == 1 || has_delivered)
         };
         if partitions > 0
             && pop
@@ -140,14 +140,14 @@ impl History {
             let ends_batch = |message: &std::rc::Rc<Message>| {
                 let progress = position.progress(message.offset);
                 !keys.insert(message.key.clone())
-                    || is_undeliverable(message, progress.attempts, before.options(place.queue), self.now).is_possible()
+                    || is_undeliverable(message, progress.attempts, before.options_at(place), self.now).is_possible()
                     || (before.is_parallel(place) && progress.lease.is_some())
             };
             let may_end_early =
                 before.group_at(place).conflates || position.unsettled(partition).iter().any(ends_batch);
             let is_at_limit = before.is_parallel(place) && self.may_be_at_limit(&after, place, self.now);
             // Under a limit, a pop takes nothing more once its lease is a second old.
-            let has_limit = ["concurrency", "partitionConcurrency"].map(|name| before.options(place.queue).limit(name));
+            let has_limit = ["concurrency", "partitionConcurrency"].map(|name| before.options_at(place).limit(name));
             let is_too_slow = before.is_parallel(place)
                 && has_limit.iter().any(Option::is_some)
                 && partitions > 0

@@ -143,6 +143,7 @@ impl History {
         self.end_watcher();
         self.current = 0;
         self.release_all();
+        self.lift_own_limits();
         let limits = ["rateLimit", "maxDeliveries", "retentionSeconds", "maxWaitTimeSeconds", "groupIdleSeconds"];
         for queue in self.theme.queues {
             let options = limits.map(|name| (name.to_owned(), 0.into())).into_iter();

@@ -7,7 +7,9 @@ mod calls;
 mod dead_letters;
 mod deliveries;
 mod due;
+mod erase;
 mod flows;
+mod group_options;
 mod groups;
 mod housekeeping;
 mod job_state;
@@ -49,7 +51,7 @@ const STEPS: usize = 200;
 const STEPS_BETWEEN_VERIFICATIONS: usize = 20;
 
 /// Histories begin in the minute after 2050-06-01 00:00 UTC, which must be later than the real time of their template.
-const START: i64 = 2_537_654_400 * SECOND;
+pub const START: i64 = 2_537_654_400 * SECOND;
 /// How long a statement takes, from a fast machine to an overloaded one.
 const STATEMENT_MICROS: [u64; 4] = [101, 503, 2003, 7001];
 

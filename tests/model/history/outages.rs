@@ -60,7 +60,7 @@ impl History {
         let (before, tickets) = (self.committed.clone(), self.tickets.len());
         // The lease tells whether the pop has survived, so the pop must do nothing else.
         let is_plain = |(queue, group): &(&'static str, &'static str)| {
-            let options = before.options(queue);
+            let options = before.options_of(queue, group);
             before.queues[queue].groups[group].reads_all
                 && !options.is_on("deadlines")
                 && options.limit("maxDeliveries").is_none()

@@ -80,7 +80,7 @@ impl History {
         let mut pop = Pop { auto_ack: false, ..self.random_pop() };
         let (queue, group, state) = (pop.queues[0], pop.group, self.state());
         // Otherwise the model cannot tell which of the pops has given a message up, or has created the group.
-        let options = state.options(queue);
+        let options = state.options_of(queue, group);
         let is_plain = !options.is_on("deadlines") && options.limit("maxDeliveries").is_none();
         if !state.group(queue, group).is_some_and(|known| known.reads_all) || !self.can_judge(&pop) {
             return;
@@ -205,7 +205,7 @@ impl History {
     fn can_judge(&self, pop: &Pop) -> bool {
         let state = self.state();
         let is_plain = |queue: &Name| {
-            let options = state.options(queue);
+            let options = state.options_of(queue, pop.group);
             is_subscribed(&state, pop, queue) && !options.is_on("deadlines") && options.limit("maxDeliveries").is_none()
         };
         self.session().mode != Mode::OldSnapshot || pop.queues.iter().all(is_plain)
@@ -265,6 +265,8 @@ impl History {
             start,
             reads_all,
             conflates: false,
+            own: Default::default(),
+            options: None,
             old_messages: None,
             is_paused: false,
             may_be_paused: false,
@@ -280,6 +282,7 @@ impl History {
         self.end_all_transactions();
         self.current = 0;
         self.release_all();
+        self.lift_own_limits();
         for queue in self.theme.queues {
             self.configure_with(queue, serde_json::Map::from_iter([("rateLimit".to_owned(), 0.into())]));
             self.autocommit();

@@ -89,6 +89,7 @@ impl History {
             let queue = state.queue_mut(queue);
             queue.longest_delay = queue.longest_delay.max(options.delay());
             queue.options = options.clone();
+            queue.pass_options_on();
         });
     }
 

@@ -26,15 +26,16 @@ pub struct Rates {
 }
 
 /// Returns the limit and its period.
-fn rate(state: &State, queue: Name) -> Option<(i64, i64)> {
-    let options = &state.queues.get(queue)?.options;
+fn rate(state: &State, queue: Name, group: Name) -> Option<(i64, i64)> {
+    state.queues.get(queue)?;
+    let options = state.options_of(queue, group);
     options.limit("rateLimit").zip(options.duration("ratePeriodSeconds"))
 }
 
 impl History {
     /// Checks and records a pop that has delivered `messages` of this queue.
     pub(super) fn count_deliveries(&mut self, state: &State, queue: Name, group: Name, messages: i64) {
-        let Some((limit, period)) = rate(state, queue).filter(|_| messages > 0) else { return };
+        let Some((limit, period)) = rate(state, queue, group).filter(|_| messages > 0) else { return };
         let pop = CountedPop { group_id: state.queues[queue].groups[group].id, at: self.now, period, limit, messages };
         let forgotten_upto = self.rates.forgotten_upto.get(queue).copied().unwrap_or(i64::MIN);
         let open =
@@ -54,7 +55,7 @@ impl History {
             used + messages <= limit,
             "limit: rateLimit is {limit}, but {group} of {queue} gets {messages} after {used}"
         );
-        if rate(&self.committed, queue).map(|(_, period)| period) != Some(period) {
+        if rate(&self.committed, queue, group).map(|(_, period)| period) != Some(period) {
             self.forget_deliveries(queue);
         }
         self.rates.pops.push(pop);
@@ -67,7 +68,7 @@ impl History {
     }
 
     pub(super) fn may_be_at_rate_limit(&self, state: &State, queue: Name, group: Name, now: Moment) -> bool {
-        let (Some((limit, period)), Some(group)) = (rate(state, queue), state.group(queue, group)) else {
+        let (Some((limit, period)), Some(group)) = (rate(state, queue, group), state.group(queue, group)) else {
             return false;
         };
         let may_count =

@@ -77,6 +77,8 @@ const STEPS: &[Step] = &[
     ("set_subscription", 3, Autocommit, History::set_subscription),
     ("drop_group", 3, FreshSnapshots, History::drop_group),
     ("configure", 14, FreshSnapshots, History::configure),
+    ("configure_group", 8, FreshSnapshots, History::configure_group),
+    ("erase", 4, Autocommit, History::erase),
     ("parallel_on", 1, FreshSnapshots, |history| history.set_parallel("all")),
     ("parallel_off", 1, FreshSnapshots, |history| history.set_parallel("none")),
     ("drop_queue", 1, FreshSnapshots, History::drop_queue),

@@ -129,7 +129,11 @@ impl History {
         }
         ensure!(expected.is_empty(), "lost: the dead letters {:?} are missing", expected.keys());
         let copied: BTreeSet<String> = views["copies"].items().iter().map(|row| row["id"].text().to_owned()).collect();
-        ensure_same!(copied, self.committed.copied, "the copies of dead letters");
+        ensure_same!(
+            copied,
+            self.committed.copied.keys().cloned().collect::<BTreeSet<_>>(),
+            "the copies of dead letters"
+        );
     }
 
     fn check_messages(&self, views: &Value) {

@@ -32,8 +32,8 @@ pub struct State {
     /// By queue and name.
     pub schedules: BTreeMap<(Name, Name), Schedule>,
     pub dead_letters: BTreeMap<DeadLetterKey, DeadLetter>,
-    /// The ids of the messages that `deadLetterTo` has copied.
-    pub copied: BTreeSet<String>,
+    /// The ids of the messages that `deadLetterTo` has copied, with their queues and partitions.
+    pub copied: BTreeMap<String, (Name, Name)>,
     /// The ids of the messages of which a dead letter was replayed.
     pub replayed: BTreeSet<String>,
     /// By the number in the payload of their last job.
@@ -100,6 +100,10 @@ pub struct Group {
     /// Whether it reads all partitions, and not only those that its pops have named.
     pub reads_all: bool,
     pub conflates: bool,
+    /// What `configure_group` has set.
+    pub own: serde_json::Map<String, serde_json::Value>,
+    /// The queue's options with these on top. [`Queue::pass_options_on`] keeps them current.
+    pub options: Option<Options>,
     pub is_paused: bool,
     /// Whether it has got a dead letter while `autoPauseCount` was set, since the views were last compared.
     pub may_be_paused: bool,
@@ -156,6 +160,16 @@ pub struct Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{} for {}", self.queue, self.partition, self.group)
+    }
+}
+
+impl Queue {
+    pub fn pass_options_on(&mut self) {
+        for group in self.groups.values_mut() {
+            let mut options = (*self.options.0).clone();
+            group.own.iter().for_each(|(name, value)| options[name] = value.clone());
+            group.options = Some(Options(Rc::new(options)));
+        }
     }
 }
 
@@ -240,6 +254,14 @@ impl State {
         &self.queues[queue].options
     }
 
+    pub fn options_of(&self, queue: Name, group: Name) -> &Options {
+        self.group(queue, group).and_then(|group| group.options.as_ref()).unwrap_or(self.options(queue))
+    }
+
+    pub fn options_at(&self, place: &Place) -> &Options {
+        self.options_of(place.queue, place.group)
+    }
+
     pub fn partition(&self, place: &Place) -> &Partition {
         &self.queues[place.queue].partitions[place.partition]
     }
@@ -268,7 +290,7 @@ impl State {
 
     /// Returns whether the options let several consumers work here.
     pub fn is_parallel(&self, place: &Place) -> bool {
-        self.options(place.queue).is_parallel(place.partition) && !self.group_at(place).conflates
+        self.options_at(place).is_parallel(place.partition) && !self.group_at(place).conflates
     }
 
     pub fn queue_mut(&mut self, queue: Name) -> &mut Queue {

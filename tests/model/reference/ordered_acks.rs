@@ -65,7 +65,7 @@ pub fn outcomes(state: &State, call: &Call<'_>) -> Vec<Outcome> {
     let failure = found().filter(|(_, ack)| ack.status != Status::Completed).min_by_key(|(at, ack)| (*at, ack.status));
     let completed = found().map(|(at, _)| at).filter(|&at| failure.is_none_or(|(failed, _)| at < failed)).max();
     let failure = failure.filter(|_| call.has_lease_id);
-    let options = state.options(call.place.queue);
+    let options = state.options_at(call.place);
 
     let outcome = |fate: Fate| {
         let mut position = before.clone();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One type of events, or an array of them. `"*"` stands for all events without another handler.
+/// One type of events, or a list of them. `"*"` stands for all events without another handler.
 pub trait EventTypes {
     /// Returns the types.
     fn names(self) -> Vec<&'static str>;
@@ -18,6 +18,12 @@ pub trait EventTypes {
 impl EventTypes for &'static str {
     fn names(self) -> Vec<&'static str> {
         vec![self]
+    }
+}
+
+impl EventTypes for Vec<&'static str> {
+    fn names(self) -> Vec<&'static str> {
+        self
     }
 }
 

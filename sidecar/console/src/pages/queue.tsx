@@ -55,16 +55,16 @@ export function QueuePage() {
     </>
 }
 
-function About({ page: { total, options }, inPerSecond }: { page: Page; inPerSecond?: number | null }) {
+function About({ page: { total, options, groups }, inPerSecond }: { page: Page; inPerSecond?: number | null }) {
     return <p>
         {inPerSecond != null && `${number(inPerSecond)} messages a second into `}{count(total, "partition")}. {retention(options)}
-        {!!options.rateLimit && ` Each group gets at most ${count(options.rateLimit, "message")} in ${duration(options.ratePeriodSeconds ?? 1)}.`}
+        {!!options.rateLimit && ` Each group${groups.some(entry => entry.ownOptions?.rateLimit !== undefined) ? " without a rate of its own" : ""} gets at most ${count(options.rateLimit, "message")} in ${duration(options.ratePeriodSeconds ?? 1)}.`}
         {options.owner && ` Owner ${visible(String(options.owner))}.`}
         {options.runbook && <> Runbook <Runbook text={String(options.runbook)} />.</>}
     </p>
 }
 
-function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page; reload: Reload }) {
+function Groups({ page: { queue, groups, options, group: chosen }, reload }: { page: Page; reload: Reload }) {
     const stable = useStableOrder(groups, entry => entry.group)
     const { params } = view.value
     const before = (group: string) => sample.value?.groups.find(entry => entry.queue === queue && entry.group === group)?.behindSeconds10 ?? null
@@ -88,16 +88,25 @@ function Groups({ page: { queue, groups, group: chosen }, reload }: { page: Page
         </table>
         {groups.filter(entry => entry.paused && entry.pausedAt).map(entry => <p key={entry.group} class="quiet">
             {groupName(entry.group)} was paused{entry.pausedBy && ` by ${person(entry.pausedBy)}`} at <At at={entry.pausedAt!} />{entry.pausedReason && `: ${visible(entry.pausedReason)}`}.</p>)}
+        {groups.map(entry => <OwnOptions key={entry.group} of={entry} queue={options} />)}
         {groups.map(entry => <WhyBehind key={entry.group} queue={queue} of={entry} />)}
         {readOnlyReason() && <p class="quiet">{readOnlyReason()}</p>}
     </section>
 }
 
+/** Shows the order and the limits in which a group differs from its queue. */
+function OwnOptions({ of: { group, ownOptions = {} }, queue }: { of: QueueGroup; queue: Page["options"] }) {
+    const different = Object.entries(ownOptions).filter(([name, value]) => value !== queue[name as keyof typeof queue])
+    if (different.length === 0) return null
+    return <p class="quiet"><b>{groupName(group)}</b> has options of its own: {different.map(([name, value]) => `${name} ${value}`).join(", ")}.</p>
+}
+
 /** Says why messages wait for a group, and leads to the page that has the details. */
-function WhyBehind({ queue, of: { group, reason, workers } }: { queue: string; of: QueueGroup }) {
+function WhyBehind({ queue, of: { group, reason, workers, ownOptions = {} } }: { queue: string; of: QueueGroup }) {
     if (!reason || reason === "paused") return null
     const jobs = (show: string, text: string) => <Link to={{ page: "jobs", params: { show, queue, group } }}>{text}</Link>
-    const limit = <Link to={{ page: "queue", params: { name: queue, options: "1" } }}>Change the limit</Link>
+    const isOwn = (reason === "rate_limit" ? ["rateLimit"] : ["concurrency", "partitionConcurrency"]).some(name => ownOptions[name])
+    const limit = isOwn ? <>The limit is its own: <code>queen.configure_group</code> changes it.</> : <Link to={{ page: "queue", params: { name: queue, options: "1" } }}>Change the limit</Link>
     const next = {
         no_worker: jobs("workers", "See the workers"), slow: jobs("running", "See what is running"), retry_pause: jobs("retrying", "See the errors"),
         rate_limit: limit, concurrency_limit: limit,

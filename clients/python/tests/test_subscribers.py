@@ -1,0 +1,96 @@
+"""What subscribers have only in Python. The suite in `tests/workers` has the rest."""
+
+import subprocess
+import sys
+from dataclasses import dataclass
+from uuid import uuid4
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from conftest import URL, running, value, wait_until_settled
+from queen_jobs import Subscriber, current_job, hooks, publish, testing
+
+
+@dataclass
+class Paid:
+    cents: int
+    type: str = "Paid"
+
+
+async def test_an_async_handler_gets_committed_events_with_only_the_role_of_a_consumer(database, queue):
+    subscriber, seen, login = Subscriber(queue, "g"), [], f"login_{uuid4().hex}"
+
+    @subscriber.on("Paid")
+    async def note(event: Paid):
+        seen.append((event, current_job().key, current_job().headers, current_job().job_id))
+
+    hook = hooks.before_enqueue(lambda new: new.headers.update(of=new.name))
+    async with await psycopg.AsyncConnection.connect(URL) as connection:
+        await publish(connection, queue, Paid(1))
+        await connection.rollback()
+        first, _ = [await publish(connection, queue, Paid(cents), key=7, transaction_id="t") for cents in (2, 3)]
+    hooks.remove(hook)
+    database.execute("SELECT queen.push(%s, jsonb_build_object('type', 'Paid', 'cents', 1e5000))", [queue])
+    database.execute(f"CREATE ROLE {login} LOGIN IN ROLE queen_consumer")
+    async with running(subscriber.worker(), make_conninfo(URL, user=login)):
+        await wait_until_settled(database, queue)
+    assert seen == [(Paid(2), "7", {"of": "Paid"}, first)]
+    assert "too long" in value(database, "SELECT error FROM queen.dlq(%s)", queue)
+
+
+def test_the_command_runs_jobs_and_subscribers_together(database, queue, tmp_path):
+    (tmp_path / "app.py").write_text(f"""
+from queen_jobs import Subscriber, job
+one, two = Subscriber("{queue}", "one"), Subscriber("{queue}", "two", type_at="kind")
+one.on("a")(lambda event: print("one"))
+two.on("b")(lambda event: print("two"))
+task = job("{queue}-jobs", name="task")(lambda: print("task"))
+""")
+    publish(database, queue, {"type": "a", "kind": "b"})
+    publish(database, f"{queue}-jobs", {"job_type": "task", "payload": {}})
+
+    def run(*words):
+        command = [sys.executable, "-m", "queen_jobs", "--until-empty", *words]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+
+    assert "--group applies to jobs" in run("app:one", "--group", "g").stderr
+    result = run("app", "--health-file", "alive")
+    assert [result.returncode, *map(result.stdout.count, ("one", "two", "task"))] == [0, 1, 1, 1], result.stderr
+    assert not (tmp_path / "alive").exists()
+
+
+def test_captured_events_reach_the_handlers_that_the_broker_would_choose(database, queue):
+    subscriber, seen = Subscriber(queue, "g", ignore="noise"), []
+    subscriber.on("a")(lambda event: seen.append(("a", event)))
+    subscriber.on("*", batch=1)(lambda events: seen.append((current_job().job_type, events)))
+
+    def publish_all():
+        for event in ({"type": "a"}, {"type": "noise"}, {"type": 7, "job_type": "b"}, [1]):
+            publish(database, queue, event)
+        publish(database, queue, {"type": "b"}, headers={"ce-type": "a"})
+
+    with testing.capture() as captured:
+        publish_all()
+    assert [testing.deliver(subscriber, event) for event in captured.events] == [True, False, True, True, True]
+    publish_all()
+    subscriber.run(URL, until_empty=True)
+    assert seen[:4] == seen[4:]
+
+
+@pytest.mark.parametrize(
+    ("mistake", "text"),
+    [
+        (lambda subscriber: subscriber.on(print), "name the types"),
+        (lambda subscriber: subscriber.on("a")(lambda order, cents: None), "one parameter"),
+        (lambda subscriber: subscriber.on("a", "a")(lambda event: None), "`a` already"),
+        (lambda subscriber: subscriber.on("a", batch=True), "from 1 to 10000"),
+        (lambda subscriber: subscriber.run(URL), "has no handler"),
+        (lambda _: Subscriber("q", "g", keep_finished=1), "no option `keep_finished`"),
+        (lambda _: publish(testing.Jobs.connection, "q", '{"type": "a"}'), "json.loads"),
+    ],
+)
+def test_mistakes_are_named(mistake, text):
+    with pytest.raises((TypeError, ValueError), match=text):
+        mistake(Subscriber("q", "g"))

@@ -1,0 +1,41 @@
+// What subscribers have only in TypeScript. The suite in tests/workers has the rest.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { publish, Subscriber } from "queen-jobs";
+import { capture, deliver } from "queen-jobs/testing";
+import { column, inTransaction, newQueue, pool, url } from "./support.js";
+
+test("captured events reach the handlers that the broker would choose", async () => {
+  const queue = newQueue();
+  const seen: unknown[] = [];
+  const subscriber = new Subscriber({ queue, group: "g", ignore: "noise", untilEmpty: true })
+    .on("a", (event, { key }) => seen.push([key, event]))
+    .onBatch({ type: "*", size: 1 }, (events, { name }) => seen.push([name, events]));
+  const publishAll = async () => {
+    for (const event of [{ type: "a" }, { type: "noise" }, { type: 7, job_type: "b" }, [1]]) {
+      await publish(pool, queue, event, { key: 7 });
+    }
+    const options = { key: 7n, headers: { "ce-type": "a" }, transactionId: "t" };
+    for (const type of ["b", "c"]) await publish(pool, queue, { type }, options);
+  };
+  for (const { payload, key, headers } of (await capture(publishAll)).events) {
+    await deliver(subscriber, payload, { key, headers });
+  }
+  const delivered = seen.splice(0);
+  await inTransaction("ROLLBACK", (client) => publish(client, queue, { type: "a" }));
+  await publishAll();
+  await subscriber.run(url, { signal: new AbortController().signal });
+  assert.deepEqual([seen.length, seen], [4, delivered]);
+});
+
+test("limits are stored with the group, and mistakes are named", async () => {
+  const options = { queue: newQueue(), group: "g", keyConcurrency: 2, rate: { limit: 3, per: "1m" } } as const;
+  await assert.rejects(new Subscriber(options).declare(url), /has no handler/);
+  await assert.rejects(new Subscriber(options).on("a", console.log).declare(url), /needs ordered to be false/);
+  assert.throws(() => new Subscriber(options).on(["a", "a"], console.log), /`a` already/);
+  await new Subscriber({ ...options, ordered: false }).on("a", console.log).declare(url);
+  const limits = { parallel: "all", partitionConcurrency: 2, rateLimit: 3, ratePeriodSeconds: 60 };
+  const query = "SELECT options @> $2 FROM queen.consumer_groups WHERE queue = $1";
+  assert.deepEqual(await column(query, options.queue, limits), [true]);
+});

@@ -1,0 +1,53 @@
+// The program for "Subscribers" in tests/workers/README.md.
+
+import { existsSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { Deferred, type EventContext, publish, Subscriber } from "queen-jobs";
+import { z } from "zod";
+
+const settings = JSON.parse(process.env.WORKER_SETTINGS ?? "");
+const schema = z.object({ id: z.string(), action: z.string().optional() });
+const seconds = (value?: number) => (value === undefined ? undefined : (`${value}s` as const));
+
+async function handleAll(events: z.infer<typeof schema>[], context: EventContext): Promise<void> {
+  const line = { id: events.map(({ id }) => id).join(" "), attempt: context.attempt, pid: process.pid };
+  const report = (event: string) => writeSync(1, `${JSON.stringify({ event, ...line })}\n`);
+  const has = (action: string) => events.some((event) => event.action === action);
+  const isOpen = () => existsSync(`${settings.folder}/gate`);
+  report("start");
+  while (has("gate") && !isOpen()) await sleep(20, undefined, { signal: context.signal });
+  if (has("defer") && !isOpen()) throw new Deferred("closed", { delay: "10ms" });
+  if (has("fail")) throw new Error("no rate");
+  if (has("book")) await book(events, context);
+  report("done");
+}
+
+async function book(events: { id: string }[], { name, key, firstTime, complete }: EventContext): Promise<void> {
+  const client = new pg.Client(settings.database);
+  await client.connect();
+  try {
+    await client.query("BEGIN");
+    if (await firstTime(client)) for (const { id } of events) await publish(client, "booked", { type: name, id }, { key });
+    await complete(client);
+    await client.query("COMMIT");
+  } finally {
+    await client.end();
+  }
+}
+
+const subscriber = new Subscriber({
+  queue: "analytics",
+  group: "service",
+  lease: seconds(settings.lease),
+  grace: seconds(settings.grace),
+  concurrency: settings.concurrency,
+  ordered: settings.ordered,
+  ignore: settings.ignore,
+  unknownJobsWait: seconds(settings.unknown_jobs_wait),
+  untilEmpty: settings.until_empty,
+});
+const options = { type: settings.types, schema, retry: { attempts: 2, firstPause: "10ms" } } as const;
+if (settings.batch) subscriber.onBatch({ ...options, size: settings.batch }, handleAll);
+else subscriber.on(options, (event, context) => handleAll([event], context));
+await subscriber.run(settings.database);

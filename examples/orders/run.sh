@@ -1,0 +1,19 @@
+#!/bin/bash
+# Builds a copy of the example in target/orders, with the libraries of this clone, and runs story.py with the same arguments.
+set -euo pipefail
+: "${DATABASE_URL:?set it to the URL that make up prints}"
+cd "$(dirname "$0")/../.."
+root=$PWD
+scripts/prerequisites.sh python
+make --silent clients/typescript/node_modules/.package-lock.json
+scripts/node.sh
+PATH=$root/target/node/bin:$PATH
+
+mkdir -p target/orders
+cp -r examples/orders/. target/orders
+cd target/orders
+python3 -m venv venv
+venv/bin/pip install --quiet --disable-pip-version-check "$root/clients/python" 'psycopg[binary,pool]'
+npm install --loglevel=error --no-audit --no-fund "./$(npm pack --silent "$root/clients/typescript")"
+npm run --silent build
+exec venv/bin/python story.py "$@"

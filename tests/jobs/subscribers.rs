@@ -1,0 +1,35 @@
+//! What subscribers have only in Rust. The layer workers has the rest.
+
+use crate::support::{DRIVERS, Database, log_job};
+use queen_jobs::AttemptResult::{Dead, Done, Retried};
+use queen_jobs::{JobError, Subscriber, declare, publish, testing::run_all};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn subscriber(group: &str) -> Subscriber {
+    Subscriber::new("shop", group).type_at(&["meta", "kind"]).on_batch(["a", "b"], 9, async |events: Vec<Value>| {
+        if events.iter().any(|event| event["meta"]["kind"] == "b") { Err(JobError::fatal("no b")) } else { Ok(()) }
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_runs_alike_in_a_transaction_and_with_both_drivers() {
+    let database = Database::new().await;
+    let mut client = database.pool.get().await.unwrap();
+    let transaction = client.transaction().await.unwrap();
+    for kind in ["x", "a", "b", "a"] {
+        publish(&transaction, "shop", &json!({"meta": {"kind": kind}}), "7").await.unwrap();
+    }
+    let attempts = run_all(&transaction, subscriber("test").worker()).await.unwrap();
+    assert_eq!(Vec::from_iter(attempts.iter().map(|attempt| attempt.result)), [Retried, Done, Dead, Done]);
+    transaction.commit().await.unwrap();
+    for (n, driver) in DRIVERS.into_iter().enumerate() {
+        let limited = subscriber(&n.to_string()).unordered().key_concurrency(5).rate_limit(99, Duration::from_secs(1));
+        let worker = limited.worker().until_empty();
+        let stats = worker.stats();
+        worker.run_until(driver.connect(&database.url).await, std::future::pending::<()>()).await.unwrap();
+        assert_eq!([Retried, Done, Dead].map(|result| stats.ended(result)), [1, 2, 1]);
+    }
+    let with_jobs = subscriber("g").worker().state(crate::support::Log::default()).handle(log_job);
+    assert!(declare(database.pool.clone(), &with_jobs).await.unwrap_err().to_string().contains("has no jobs"));
+}

@@ -1,0 +1,51 @@
+//! Gives groups an order and limits of their own, by which the other steps then judge them.
+
+use super::History;
+use super::work::Hold;
+use crate::options::{OF_GROUPS, OPTIONS};
+use crate::reference::Name;
+use serde_json::{Value, json};
+
+impl History {
+    pub(super) fn configure_group(&mut self) {
+        let groups = self.state().groups();
+        let Some((queue, group)) = self.random.any(&groups) else { return };
+        let name = self.random.pick(&OF_GROUPS);
+        let (_, values) = OPTIONS.iter().find(|option| option.0 == name).expect("an option");
+        let value = if self.random.once_in(5) { "null" } else { self.random.pick(values) };
+        self.set_own_option(queue, group, name, serde_json::from_str(value).expect("JSON"));
+    }
+
+    pub(super) fn lift_own_limits(&mut self) {
+        for (queue, group) in self.committed.groups() {
+            for name in ["rateLimit", "maxDeliveries", "deadlines"] {
+                if self.committed.queues[queue].groups[group].own.contains_key(name) {
+                    self.set_own_option(queue, group, name, Value::Null);
+                    self.autocommit();
+                }
+            }
+        }
+    }
+
+    fn set_own_option(&mut self, queue: Name, group: Name, name: &'static str, value: Value) {
+        let sql = format!("SELECT queen.configure_group('{queue}', '{group}', '{}')", json!({name: value}));
+        let errors: &[&str] = if name == "parallel" && value != "all" { &["QN006"] } else { &[] };
+        let Ok(result) = self.try_call(&sql, errors) else { return };
+        let id = self.state().queues[queue].groups[group].id;
+        self.hold(if name == "parallel" { Hold::Queue(queue) } else { Hold::Locks });
+        self.change(move |state| {
+            state.change_group(queue, id, |group| {
+                group.own.insert(name.to_owned(), value.clone());
+                group.own.retain(|_, value| !value.is_null());
+            });
+            state.queue_mut(queue).pass_options_on();
+        });
+        let state = self.state();
+        for name in OF_GROUPS {
+            ensure_same!(result[name], state.options_of(queue, group).0[name], "the option {name} of {group}");
+        }
+        if name == "ratePeriodSeconds" || (name == "rateLimit" && result[name] == 0) {
+            self.forget_deliveries(queue);
+        }
+    }
+}

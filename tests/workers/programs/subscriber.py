@@ -1,0 +1,54 @@
+"""The program for "Subscribers" in ../README.md."""
+
+import json
+import logging
+import os
+import time
+from dataclasses import dataclass
+
+import psycopg
+
+from queen_jobs import Deferred, Retry, Subscriber, current_job, publish
+
+SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
+GATE = f"{SETTINGS['folder']}/gate"
+OPTIONS = ("lease", "grace", "concurrency", "ordered", "ignore", "unknown_jobs_wait", "until_empty")
+
+
+@dataclass
+class Event:
+    id: str
+    action: str = ""
+
+
+def report(event, events):
+    line = {"event": event, "id": " ".join(one.id for one in events), "attempt": current_job().attempt, "pid": os.getpid()}
+    os.write(1, f"{json.dumps(line)}\n".encode())
+
+
+def handle_all(events: list[Event]):
+    context, actions = current_job(), {event.action for event in events}
+    report("start", events)
+    while "gate" in actions and not os.path.exists(GATE):
+        time.sleep(0.02)
+    if "defer" in actions and not os.path.exists(GATE):
+        raise Deferred("closed", after=0.01)
+    if "fail" in actions:
+        raise ValueError("no rate")
+    if "book" in actions:
+        with psycopg.connect(SETTINGS["database"]) as connection:
+            for event in events if context.first_time(connection) else ():
+                publish(connection, "booked", {"type": context.job_type, "id": event.id}, key=context.key)
+            context.complete(connection)
+    report("done", events)
+
+
+def handle(event: Event):
+    handle_all([event])
+
+
+logging.basicConfig(level=logging.INFO)
+subscriber = Subscriber("analytics", "service", **{name: SETTINGS[name] for name in OPTIONS if name in SETTINGS})
+batch = SETTINGS.get("batch")
+subscriber.on(*SETTINGS["types"], batch=batch, retry=Retry(attempts=2, first_pause=0.01))(handle_all if batch else handle)
+subscriber.run(SETTINGS["database"])

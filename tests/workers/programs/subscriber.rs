@@ -1,0 +1,86 @@
+//! The program for "Subscribers" in `../README.md`.
+
+use queen_jobs::{Context, JobError, Pool, Retry, State, Subscriber, publish};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io::Write;
+use std::path::Path;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+static SETTINGS: LazyLock<Value> =
+    LazyLock::new(|| serde_json::from_str(&std::env::var("WORKER_SETTINGS").unwrap()).unwrap());
+const PAUSE: Duration = Duration::from_millis(10);
+
+#[derive(Deserialize)]
+struct Event {
+    id: String,
+    #[serde(default)]
+    action: String,
+}
+
+async fn handle_all(events: Vec<Event>, context: Context, State(pool): State<Pool>) -> Result<(), JobError> {
+    let ids: Vec<_> = events.iter().map(|event| event.id.as_str()).collect();
+    let report = |event: &str| {
+        let line =
+            json!({"event": event, "id": ids.join(" "), "attempt": context.attempt(), "pid": std::process::id()});
+        std::io::stdout().write_all(format!("{line}\n").as_bytes()).unwrap();
+    };
+    let has = |action: &str| events.iter().any(|event| event.action == action);
+    let gate = Path::new(SETTINGS["folder"].as_str().unwrap()).join("gate");
+    report("start");
+    while has("gate") && !gate.exists() {
+        tokio::time::sleep(PAUSE).await;
+    }
+    if has("defer") && !gate.exists() {
+        return Err(JobError::Deferred { after: PAUSE, reason: "closed".to_owned() });
+    }
+    if has("fail") {
+        return Err(JobError::retryable("no rate"));
+    }
+    if has("book") {
+        let mut client = pool.get().await?;
+        let transaction = client.transaction().await?;
+        if context.first_time(&transaction).await? {
+            for id in &ids {
+                publish(&transaction, "booked", &json!({"type": context.job_type(), "id": id}), context.key().unwrap())
+                    .await?;
+            }
+        }
+        context.complete(&transaction).await?;
+        transaction.commit().await?;
+    }
+    report("done");
+    Ok(())
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub async fn main() {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let names = |key: &str| Vec::from_iter(SETTINGS[key].as_array().into_iter().flatten().filter_map(Value::as_str));
+    let seconds = |key: &str| SETTINGS[key].as_u64().map(Duration::from_secs);
+    let mut subscriber = Subscriber::new("analytics", "service").ignore(names("ignore")).retry(Retry::fixed(2, PAUSE));
+    if SETTINGS["ordered"] == false {
+        subscriber = subscriber.unordered();
+    }
+    let subscriber = match SETTINGS["batch"].as_u64() {
+        Some(size) => subscriber.on_batch(names("types"), size as u32, handle_all),
+        None => subscriber.on(names("types"), |event: Event, context: Context, pool: State<Pool>| {
+            handle_all(vec![event], context, pool)
+        }),
+    };
+    let pool = queen_jobs::connect(SETTINGS["database"].as_str().unwrap()).await.unwrap();
+    let mut worker = subscriber
+        .worker()
+        .state(pool.clone())
+        .lease(seconds("lease").unwrap())
+        .grace(seconds("grace").unwrap())
+        .concurrency(SETTINGS["concurrency"].as_u64().unwrap() as usize);
+    if let Some(wait) = seconds("unknown_jobs_wait") {
+        worker = worker.unknown_jobs_wait(wait);
+    }
+    if SETTINGS["until_empty"] == true {
+        worker = worker.until_empty();
+    }
+    worker.run_until(pool, queen_jobs::stop_signal()).await.unwrap();
+}

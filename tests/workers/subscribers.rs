@@ -1,0 +1,141 @@
+//! Subscribers: see `README.md`.
+
+use crate::process::{Worker, wait_for};
+use crate::scene::{QUEUE, Scene, with};
+use crate::{Language, PYTHON};
+use queen_tests::session::quote;
+use serde_json::{Value, json};
+use std::process::Command;
+
+const PASSED: &str = "SELECT passed FROM queen.consumer_groups WHERE consumer_group = 'service'";
+
+impl Scene<'_> {
+    fn subscriber(&self, settings: Value) -> Worker {
+        let mut command = Command::new(self.language.command[0]);
+        command.arg(self.language.subscriber);
+        let (host, port) = (self.cluster.socket_dir().display(), self.cluster.port());
+        let url = format!("postgresql://postgres@/{}?host={host}&port={port}", self.database);
+        self.worker_of(command, with(json!({"database": url, "types": ["a"]}), settings))
+    }
+
+    async fn subscribe_until_empty(&self, settings: Value) {
+        let mut subscriber = self.subscriber(with(settings, json!({"until_empty": true})));
+        assert!(subscriber.exit().await.success());
+    }
+
+    /// `a1:fail` is an event of the type `a`, with the id `a1` and an action.
+    async fn publish(&self, key: &str, events: &str) {
+        let item = |word: &str| {
+            let (id, action) = word.split_once(':').unwrap_or((word, ""));
+            json!({"queue": QUEUE, "partition": key, "transactionId": id, "payload": {"type": id[..1], "id": id, "action": action}})
+        };
+        self.push(events.split(' ').map(item)).await;
+    }
+
+    fn calls(&self, event: &str) -> Vec<String> {
+        self.all(event).into_iter().map(|one| one.id).collect()
+    }
+}
+
+pub async fn events_keep_their_order_and_foreign_ones_are_passed(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish("Default", "x1 a1 x2 x3 a2:fail b1 x4").await;
+    let odd = [("u1", json!({"id": "no type"})), ("u2", json!({"type": "a"}))];
+    scene.push(odd.map(|(id, payload)| json!({"queue": QUEUE, "transactionId": id, "payload": payload}))).await;
+    scene.publish("Default", "a3").await;
+    scene.subscribe_until_empty(json!({"types": ["a", "b"]})).await;
+    assert_eq!(scene.calls("start"), ["a1", "a2", "a2", "b1", "a3"]);
+    assert_eq!((scene.attempts("a2"), scene.session.number(PASSED).await), (vec![1, 2], 4));
+    let errors = scene.dead_letters("error").await;
+    assert_eq!(errors.len(), 3, "{errors:?}");
+    for (error, cause) in errors.iter().zip(["no rate", "the event has no type", "id`"]) {
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) {
+    for ordered in [true, false] {
+        let scene = Scene::new(language).await;
+        scene.publish("one", "a1 a2:fail a3").await;
+        scene.publish("two", "b4 c5").await;
+        scene.subscribe_until_empty(json!({"types": ["*"], "batch": 9, "ordered": ordered})).await;
+        let mut done = scene.calls("done");
+        done.sort();
+        assert_eq!((scene.calls("start")[0].split(' ').count(), done.join(", ")), (5, "a1, a3, b4, c5".to_owned()));
+        assert_eq!((scene.attempts("a2"), scene.attempts("a3")), (vec![1, 2], vec![1]));
+        assert_eq!(scene.dead_letters("transaction_id").await, ["a2"]);
+    }
+}
+
+pub async fn a_batch_comes_again_after_a_stop_a_deferral_and_a_kill(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish("one", "a1 a2:gate a3").await;
+    scene.publish("two", "a4").await;
+    let mut stopped = scene.subscriber(json!({"batch": 9, "grace": 0}));
+    wait_for("the batch", async || scene.calls("start").len() == 1).await;
+    stopped.stop().await;
+    let killed = scene.subscriber(json!({"batch": 9, "lease": 3}));
+    wait_for("the same batch", async || scene.calls("start").len() >= 2).await;
+    drop(killed);
+    assert_eq!(scene.calls("start")[1].len(), "a1 a2 a3 a4".len());
+    scene.publish("three", "a5 a6:defer").await;
+    let mut last = scene.subscriber(json!({"batch": 9}));
+    wait_for("more deferrals than deliveries", async || scene.attempts("a5 a6").len() > 8).await;
+    scene.open_gate();
+    scene.settled().await;
+    last.stop().await;
+    let done = scene.calls("done").join(" ");
+    assert!((1..=6).all(|n| done.contains(&format!("a{n}"))), "{done}");
+    scene.assert_no_dead_letter().await;
+}
+
+pub async fn a_handlers_transaction_has_its_effect_once_although_events_come_again(language: Language) {
+    let scene = Scene::new(language).await;
+    scene.publish("one", "a1:book a2:book").await;
+    scene.subscribe_until_empty(json!({"batch": 9})).await;
+    scene.publish("one", "a3:book").await;
+    scene.session.run("SELECT queen.seek('analytics', 'service', to_timestamp => '-infinity')").await;
+    scene.subscribe_until_empty(json!({"batch": 9})).await;
+    assert_eq!(scene.calls("start"), ["a1 a2", "a1 a2 a3", "a1", "a2", "a3"]);
+    let booked = r#"SELECT string_agg(concat_ws(' ', partition, payload ->> 'type', payload ->> 'id'), ', ' ORDER BY "offset")
+                      FROM queen.messages('booked')"#;
+    assert_eq!(scene.session.one(booked).await, "one a a1, one a a2, one a a3");
+}
+
+pub async fn a_rollout_that_adds_a_type_and_its_rollback_lose_no_event(language: Language) {
+    let scene = Scene::new(language).await;
+    let version = |types: &[&str]| scene.subscriber(json!({"types": types, "unknown_jobs_wait": 900}));
+    let (mut old, mut new) = (version(&["a"]), version(&["a", "b"]));
+    let alive = "SELECT count(*) FROM queen.workers";
+    wait_for("both versions", async || scene.session.number(alive).await == 2).await;
+    scene.publish("one", "a1 b1 x1 a2 b2").await;
+    scene.settled().await;
+
+    new.stop().await;
+    let logged = old.log().len();
+    scene.publish("one", "b3 a3").await;
+    wait_for("the old version to give the event back", async || old.log()[logged..].contains("no handler")).await;
+    old.stop().await;
+    scene.subscribe_until_empty(json!({"types": ["a", "b"]})).await;
+    assert_eq!(scene.calls("done"), ["a1", "b1", "a2", "b2", "b3", "a3"]);
+    scene.assert_no_dead_letter().await;
+
+    // Without a wait, it is a dead letter, until the program ignores its type.
+    for (event, ignored) in [("b4", json!([])), ("b5", json!(["b"]))] {
+        scene.publish("one", event).await;
+        scene.subscribe_until_empty(json!({"ignore": ignored})).await;
+    }
+    assert_eq!(scene.dead_letters("transaction_id").await, ["b4"]);
+    assert_eq!(scene.session.number(PASSED).await, 2);
+}
+
+pub async fn events_of_the_cloudevents_sdk_reach_a_handler(language: Language) {
+    let scene = Scene::new(language).await;
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/workers/programs/cloud_events.py");
+    let written = Command::new(PYTHON).arg(program).output().unwrap();
+    assert!(written.status.success(), "{}", String::from_utf8_lossy(&written.stderr));
+    scene.session.run(&format!("SELECT queen.push_items({})", quote(str::from_utf8(&written.stdout).unwrap()))).await;
+    scene.subscribe_until_empty(json!({"types": ["com.example.paid"]})).await;
+    assert_eq!(scene.calls("done"), ["structured", "binary", "kafka"]);
+    assert_eq!(scene.session.number(PASSED).await, 3);
+}
