@@ -149,3 +149,33 @@ async fn a_steady_stream_of_duplicates_keeps_no_job_from_its_consumer() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_erasure_beside_pushes_and_pops_leaves_nothing_earlier_and_hides_nothing_later() {
+    for parallel in ["none", "all"] {
+        let (db, admin) = open(parallel).await;
+        admin.run(r#"SELECT queen.configure('q', '{"deadLetterTo": ".dead"}'); CREATE TABLE t (id bigserial); CREATE TABLE seen (id bigint)"#).await;
+        let work = "BEGIN; WITH new AS (INSERT INTO t DEFAULT VALUES RETURNING id) SELECT queen.push('q', to_jsonb(id), 'p') FROM new; COMMIT;
+                    INSERT INTO seen SELECT payload::bigint FROM queen.pop('q') m
+                     WHERE (queen.ack(partition_id, transaction_id, CASE payload::bigint % 3 WHEN 0 THEN 'dlq' ELSE 'completed' END, lease_id => lease_id)).success";
+        beside(&db, work, async {
+            for _ in 0..tries(200) {
+                admin.wait_for("SELECT count(*) > 8 FROM t").await;
+                let earlier = admin.one("WITH d AS (DELETE FROM t RETURNING id) SELECT array_agg(id) FROM d").await;
+                admin.run("SELECT queen.erase('q', 'p', 'why')").await;
+                let left = format!(
+                    "SELECT count(*) FROM (SELECT payload FROM queen.messages(max_rows => 100000) UNION ALL
+                                           SELECT payload FROM queen.dlq(max_rows => 1000)) m WHERE payload::bigint = ANY ('{earlier}')"
+                );
+                assert_eq!(admin.number(&left).await, 0);
+            }
+        })
+        .await;
+        admin
+            .run("INSERT INTO seen SELECT payload::bigint FROM queen.pop('q', batch => 100000, auto_ack => true)")
+            .await;
+        let unexplained = "SELECT (SELECT last_value FROM t_id_seq) - (SELECT count(*) FROM seen) - erased_unread FROM queen.consumer_groups";
+        assert_eq!(admin.number(unexplained).await, 0);
+        assert_eq!(admin.one("SELECT problem FROM queen.verify()").await, "");
+    }
+}

@@ -5,6 +5,9 @@
 mod cancel_by_id;
 mod clock_steps;
 mod dlq_reopen_and_stop;
+mod erase;
+mod group_options;
+mod group_replays;
 mod group_start;
 mod key_rotation;
 mod poison;
@@ -12,6 +15,7 @@ mod push_checks;
 mod push_order;
 mod repeated_acks;
 mod retention_losses;
+mod subscribers;
 mod support;
 
 mod ack;
