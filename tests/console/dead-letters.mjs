@@ -19,6 +19,29 @@ export function deadLetterScenarios({ address, assert, call, consume, person }) 
     const texts = async (one, element) => (await one.page.locator(`.difference ${element}`).allTextContents()).map(line => line.replace(/\s+/g, " ").trim()).join("|")
 
     return {
+        async "an approver sees that a replay reaches only the group that has failed"(browser) {
+            const queue = await failedPayloads(['{"cents":1}'], { requireApproval: true })
+            const ledger = `pop/queue/${queue}?consumerGroup=ledger&subscriptionMode=all&autoAck=true`
+            await call(ledger)
+            const ada = await person(browser, PLANNER_TOKEN)
+            await ada.page.goto(address(`dead-letters?queue=${queue}&plan=1`))
+            await ada.see(`Also delivered to ledger (${queue})`)
+            await ada.page.getByLabel("Why did they fail?").fill("outage")
+            await ada.page.getByLabel("What has fixed it?").fill("restart")
+            await ada.page.getByLabel("Deliver only to the group that has failed").check()
+            await ada.see(`Delivered only to inventory (${queue})`)
+            await ada.check("planning-for-one-group")
+            await ada.click(ada.button("Plan replay of 1 message"))
+            await ada.see("Another person has to approve this.")
+
+            const bob = await person(browser, APPROVER_TOKEN)
+            await bob.page.goto(ada.page.url())
+            await bob.see(`Delivered only to inventory (${queue})`)
+            assert(!(await bob.page.content()).includes("Also delivered"), "the plan reaches other groups")
+            await bob.leave()
+            await ada.leave()
+        },
+
         async "an approver sees what a repair changes, and one click sends it"(browser) {
             const queue = await failedPayloads(['{"payout":12345678901234567890123,"cents":"12","to":{"name":"Ada","iban":"DE02"}}'], { requireApproval: true })
             const ledger = `pop/queue/${queue}?consumerGroup=ledger&subscriptionMode=all&autoAck=true`
