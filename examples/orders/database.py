@@ -6,12 +6,13 @@ from contextlib import contextmanager
 
 from psycopg import Connection
 from psycopg_pool import ConnectionPool
-
 from queen_jobs import current_job
 
 QUEUE = "orders_example"
 
-pool = ConnectionPool(os.environ["DATABASE_URL"], min_size=0, max_size=4, check=ConnectionPool.check_connection, open=True)
+pool = ConnectionPool(
+    os.environ["DATABASE_URL"], min_size=0, max_size=4, check=ConnectionPool.check_connection, open=True
+)
 
 
 @contextmanager

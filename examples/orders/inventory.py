@@ -4,7 +4,6 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from database import QUEUE, handling
-
 from queen_jobs import Retry, Subscriber, current_job, publish
 
 inventory = Subscriber(QUEUE, "inventory")

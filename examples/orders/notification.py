@@ -3,7 +3,6 @@
 from typing import Any
 
 from database import QUEUE, handling
-
 from queen_jobs import Subscriber, current_job
 
 # The limit of the mail server slows no other service.

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any, LiteralString
 
 import psycopg
-
 from queen_jobs import publish
 
 QUEUE = "orders_example"
@@ -72,7 +71,9 @@ class Story:
         self.check("dead letters", [*planted, poison], DEAD_LETTERS, QUEUE)
         self.repair_and_replay()
         self.check("dead letters", [poison], DEAD_LETTERS, QUEUE)
-        self.check("charges and their orders", [ORDERS] * 2, "SELECT ARRAY[count(*), count(DISTINCT order_id)] FROM charge")
+        self.check(
+            "charges and their orders", [ORDERS] * 2, "SELECT ARRAY[count(*), count(DISTINCT order_id)] FROM charge"
+        )
         self.check("mails", ORDERS, "SELECT count(*) FROM mail")
         self.check("events in analytics", 4 * ORDERS + 1, "SELECT count(*) FROM fact")
         self.check("out of order, or twice", [f"inventory OrderPlaced {UNKNOWN_SKU}"], OUT_OF_ORDER, QUEUE)
@@ -82,7 +83,9 @@ class Story:
         print(f"{name} starts, and logs to {Path.cwd()}/{name}.log")
         with open(f"{name}.log", "a" if name in self.processes else "w") as log:
             self.processes[name] = subprocess.Popen(SERVICES[name], stdout=log, stderr=log)
-        self.wait_until("SELECT count(*) FROM queen.consumer_groups WHERE (queue, consumer_group) = (%s, %s)", QUEUE, name)
+        self.wait_until(
+            "SELECT count(*) FROM queen.consumer_groups WHERE (queue, consumer_group) = (%s, %s)", QUEUE, name
+        )
 
     def place(self, order: int) -> None:
         """Store an order together with its event. The customer then corrects her address."""
@@ -97,7 +100,9 @@ class Story:
 
     def repair_and_replay(self) -> None:
         """Act as two operators. Only a superuser can do that on one connection."""
-        self.db.execute("INSERT INTO shelf VALUES ('coffee'); INSERT INTO currency VALUES ('CHF'); SET queen.actor = ada")
+        self.db.execute(
+            "INSERT INTO shelf VALUES ('coffee'); INSERT INTO currency VALUES ('CHF'); SET queen.actor = ada"
+        )
         plan = self.value(
             """SELECT queen.dlq_plan('master data was missing', 'added', auto_widen => true,
                                      filter => jsonb_build_object('queue', %s::text, 'class', 'transient'))""",

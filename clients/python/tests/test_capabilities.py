@@ -85,7 +85,8 @@ def offered() -> dict[str, dict[str, set[str]]]:
         "Subscribers": {
             "Rust": builders("worker/subscriber.rs", "impl Subscriber {") - {"worker"},
             "Python": (parameters(Subscriber) | parameters(Subscriber.on)) - {"self", "options"},
-            "TypeScript": members("subscriber.ts", "SubscriberOptions") | members("subscriber.ts", "HandlerOptions<Event>"),
+            "TypeScript": members("subscriber.ts", "SubscriberOptions")
+            | members("subscriber.ts", "HandlerOptions<Event>"),
         },
         "Hooks": {
             "Rust": found(r"^pub fn (\w+)", "crates/queen-jobs/src/hooks.rs"),

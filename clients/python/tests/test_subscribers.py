@@ -15,6 +15,8 @@ from queen_jobs import Subscriber, current_job, hooks, publish, testing
 
 @dataclass
 class Paid:
+    """An event."""
+
     cents: int
     type: str = "Paid"
 

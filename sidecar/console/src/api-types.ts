@@ -518,6 +518,7 @@ export interface Api {
             } | null
             toQueue?: string | null
             toPartition?: string | null
+            replayTo?: string | null
             rate?: number | null
             canary?: number | null
             autoWiden?: boolean | null
@@ -1464,6 +1465,7 @@ export interface Options {
     ratePeriodSeconds?: number | null
     overlappingPushes?: "none" | "parallel" | "all" | null
     requireDiscardApproval?: boolean | null
+    replayTo?: "all" | "group" | null
 }
 export interface Range {
     from: string
@@ -1803,6 +1805,7 @@ export interface EffectiveOptions {
     ratePeriodSeconds?: number
     overlappingPushes?: string
     requireDiscardApproval?: boolean
+    replayTo?: string
 }
 export interface Replayed {
     success: true
@@ -2339,6 +2342,9 @@ export interface QueueStatus {
         inProgress: number
         behindSeconds: number
         paused: boolean
+        ownOptions?: {
+            [k: string]: string | number | boolean
+        }
         pausedBy: string | null
         pausedAt: string | null
         pausedReason: string | null
@@ -2434,6 +2440,8 @@ export interface PlanSelection {
 export interface PlannedReplay {
     planId: string | null
     planned: number
+    replayTo?: "all" | "group" | "mixed"
+    failedGroups?: OtherGroups
     otherGroups: OtherGroups
     conflatingGroups?: OtherGroups
     heldElsewhere: number
@@ -2540,6 +2548,8 @@ export interface ReplayPlan {
         state: string
         error: string | null
     }[]
+    replayTo?: "all" | "group" | "mixed"
+    failedGroups?: OtherGroups
     otherGroups: OtherGroups | null
     pausedGroups: {
         queue: string

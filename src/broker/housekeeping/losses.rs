@@ -22,18 +22,8 @@ pub struct Losses {
 impl Losses {
     /// Counts the messages of these segments that each reader has not settled.
     pub fn count_unread(&mut self, readers: &Readers<'_>, segments: &[Head]) {
-        let between = |(first, last): (i64, i64)| -> i64 {
-            let from_first = &segments[segments.partition_point(|head| head.end < first)..];
-            let parts = from_first.iter().take_while(|head| head.base <= last);
-            parts.map(|head| head.end.min(last) - head.base.max(first) + 1).sum()
-        };
         for reader in &readers.all {
-            let Progress { upto, unsettled, .. } = reader.progress(clock::now());
-            let (start, end) = (segments[0].base, segments[segments.len() - 1].end);
-            let foreign = |(first, last): (i64, i64)| reader.foreign_replays().count(first.max(start)..=last.min(end));
-            let ranges = unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]);
-            *self.unread.entry(reader.group.gid).or_default() +=
-                ranges.map(|range| between(range) - foreign(range)).sum::<i64>();
+            *self.unread.entry(reader.group.gid).or_default() += unread(reader, segments);
         }
     }
 
@@ -56,4 +46,17 @@ impl Losses {
             missed_count::add(tables, gid, Cause::DeletedUnread, messages);
         }
     }
+}
+
+/// Returns how many messages of these consecutive segments a group has not settled.
+pub fn unread(reader: &Consumer<'_>, segments: &[Head]) -> i64 {
+    let Some((oldest, newest)) = segments.first().zip(segments.last()) else { return 0 };
+    let between = |(first, last): (i64, i64)| {
+        let from_first = &segments[segments.partition_point(|head| head.end < first)..];
+        let parts = from_first.iter().take_while(|head| head.base <= last);
+        let stored: i64 = parts.map(|head| head.end.min(last) - head.base.max(first) + 1).sum();
+        stored - reader.foreign_replays().count(first.max(oldest.base)..=last.min(newest.end))
+    };
+    let Progress { upto, unsettled, .. } = reader.progress(clock::now());
+    unsettled.iter().map(|one| (one.first, one.last)).chain([(upto + 1, i64::MAX)]).map(between).sum()
 }

@@ -225,7 +225,7 @@ impl GroupProgress {
         progress.pending -= foreign.count(received.upto + 1..=stored.last);
         for delivery in received.unsettled.iter().filter(|delivery| delivery.last >= stored.first) {
             let first = delivery.first.max(stored.first);
-            let messages = delivery.last - first + 1;
+            let messages = delivery.last - first + 1 - foreign.count(first..=delivery.last);
             progress.settled = progress.settled.min(first - 1);
             match delivery.lease.filter(|_| delivery.is_leased(now)) {
                 Some(_) => progress.processing += messages,

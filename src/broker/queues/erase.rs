@@ -3,9 +3,9 @@
 use crate::broker::dead_letters::delete::deletable_with;
 use crate::broker::dead_letters::file::COPY_PREFIX;
 use crate::broker::groups::seek::{self, Target};
-use crate::broker::housekeeping::retention;
+use crate::broker::housekeeping::{losses, retention};
 use crate::broker::position;
-use crate::broker::position::progress::{GroupProgress, StoredRange};
+use crate::broker::position::Consumer;
 use crate::broker::produce::message::TransactionPhase;
 use crate::broker::produce::pending;
 use crate::error::{Error, ErrorKind, Result, error};
@@ -122,10 +122,10 @@ impl<'a> Erasure<'a> {
                 let first_pop = position::lock_one(tables, &group, partition.pid);
                 // A position would make a group that pops by name a reader. The locks of a whole queue may not fit into the lock table.
                 first_pop.filter(|_| !group.registered && scope.partition.is_some()).into_iter().for_each(Guard::keep);
-                let stored = StoredRange::read(tables, partition.pid);
-                if let Some(progress) = GroupProgress::read(tables, queue, &group, partition, &stored, clock::now())? {
+                let reader = Consumer { tables, queue, partition, group: &group };
+                if reader.progress(clock::now()).is_read {
                     pids.push(partition.pid);
-                    unread += progress.pending + progress.processing;
+                    unread += count_unread(&reader)?;
                 }
             }
             seek::move_to(tables, queue, &group, &pids, Target::End, (Outcome::Cancelled, &actor));
@@ -186,4 +186,17 @@ impl<'a> Erasure<'a> {
         }
         Ok(answers)
     }
+}
+
+fn count_unread(reader: &Consumer<'_>) -> Result<i64> {
+    const SEGMENTS_AT_ONCE: usize = 10_000;
+    let (mut heads, mut unread) = (Vec::new(), 0);
+    segment::walk_all(reader.tables, reader.partition.pid, 0, |head, _| {
+        heads.push(head.to_owned());
+        if heads.len() == SEGMENTS_AT_ONCE {
+            unread += losses::unread(reader, &std::mem::take(&mut heads));
+        }
+        Ok(true)
+    })?;
+    Ok(unread + losses::unread(reader, &heads))
 }

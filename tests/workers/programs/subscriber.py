@@ -7,7 +7,6 @@ import time
 from dataclasses import dataclass
 
 import psycopg
-
 from queen_jobs import Deferred, Retry, Subscriber, current_job, publish
 
 SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
@@ -22,7 +21,12 @@ class Event:
 
 
 def report(event, events):
-    line = {"event": event, "id": " ".join(one.id for one in events), "attempt": current_job().attempt, "pid": os.getpid()}
+    line = {
+        "event": event,
+        "id": " ".join(one.id for one in events),
+        "attempt": current_job().attempt,
+        "pid": os.getpid(),
+    }
     os.write(1, f"{json.dumps(line)}\n".encode())
 
 
@@ -50,5 +54,7 @@ def handle(event: Event):
 logging.basicConfig(level=logging.INFO)
 subscriber = Subscriber("analytics", "service", **{name: SETTINGS[name] for name in OPTIONS if name in SETTINGS})
 batch = SETTINGS.get("batch")
-subscriber.on(*SETTINGS["types"], batch=batch, retry=Retry(attempts=2, first_pause=0.01))(handle_all if batch else handle)
+subscriber.on(*SETTINGS["types"], batch=batch, retry=Retry(attempts=2, first_pause=0.01))(
+    handle_all if batch else handle
+)
 subscriber.run(SETTINGS["database"])

@@ -49,7 +49,9 @@ def publish(
             hook(new)
     names = {"partition": options.get("key"), "transactionId": options.get("transaction_id")}
     item = {"queue": queue, "headers": headers or None}
-    item |= {name: value if isinstance(value, str) else str(value) for name, value in names.items() if value is not None}
+    item |= {
+        name: value if isinstance(value, str) else str(value) for name, value in names.items() if value is not None
+    }
     argument = f'[{encode(item)[:-1]},"payload":{payload}}}]'
     if recorders:
         recorder = recorders[-1]

@@ -317,7 +317,7 @@ def _run_in_new_loop(awaitable: Awaitable[object], instead: str = "jobs.arun()")
 
 
 def deliver(subscriber: Subscriber, event: object) -> bool:
-    """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if the event is passed."""
+    """Call the handler for an event or a `CapturedEvent`, and raise what it does. Return false if it is passed."""
     with calling_handler(subscriber, event) as (is_handled, result):
         if inspect.isawaitable(result):
             _run_in_new_loop(result, "adeliver(…)")
