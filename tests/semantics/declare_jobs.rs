@@ -100,7 +100,9 @@ async fn an_ordered_queue_with_another_group_keeps_all_its_options() {
             assert!(mode == "ordered" && notes.contains("the group `billing` reads the queue `q` in order"), "{notes}");
             assert_eq!(db.rows("SELECT options FROM queen.queue").await, before);
         }
-        // A worker's own group is not in the way.
+        assert_eq!(declare(&db, "billing", json!({})).await.0, "ordered");
+db.run("SELECT queen.drop_consumer_group('mail')").await;
+// A worker's own group is not in the way.
         assert_eq!(declare(&db, "billing", json!({})).await, quiet("parallel"));
         assert_eq!(declare(&db, "mail", json!({})).await, quiet("parallel"));
     }
@@ -121,19 +123,21 @@ async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
     assert_eq!(options(&db).await, "default|18||true|60");
 
     db.configure("q", r#"{"parallel": "all"}"#).await;
-    let (mode, notes) = declare(&db, "billing", json!({"ordered": true})).await;
+    db.push_to("q", "ada", "a").await;
+db.run("SELECT queen.pop('q', 'billing')").await;
+assert_eq!(declare(&db, "new", json!({"ordered": true})).await, quiet("ordered"));
+let (mode, notes) = declare(&db, "billing", json!({"ordered": true})).await;
     assert!(mode == "ordered" && notes.contains("may run in any order"), "{notes}");
 }
 
 #[tokio::test]
-async fn a_queue_that_an_administrator_has_made_ordered_takes_only_ordered_workers() {
+async fn a_queue_that_an_administrator_has_made_ordered_keeps_the_order_of_all_workers() {
     let db = Db::new().await;
     declare(&db, "g", json!({})).await;
     db.configure("q", r#"{"parallel": "none"}"#).await;
     let advice =
-        r#"the queue `q` keeps the order of its jobs; run: SELECT queen.configure('q', '{"parallel": "all"}')"#;
-    assert_eq!(declare(&db, "g", json!({"attempts": 9})).await, ("refused".to_owned(), advice.to_owned()));
-    assert_eq!(options(&db).await, "none|15|.dead|true|~");
+        r#"the queue `q` keeps the order of its jobs, and so does the worker; to end it, run: SELECT queen.configure('q', '{"parallel": "all"}')"#;
+    assert_eq!(declare(&db, "g", json!({"attempts": 9})).await, ("ordered".to_owned(), advice.to_owned())); assert_eq!(options(&db).await, "none|27|.dead|true|~");
     assert_eq!(declare(&db, "g", json!({"ordered": true})).await, quiet("ordered"));
 }
 

@@ -84,7 +84,7 @@ async fn an_unclear_or_unapproved_call_erases_nothing() {
     push_and_file_dead_letter(&db, "g").await;
     for (arguments, state) in [
         ("'q', NULL, 'why'", "22023"),
-        ("'q', '', 'why'", "22023"),
+        ("'q', '', 'why'", "QN001"),
         ("'q', 'Default', ' '", "22023"),
         ("'q', 'Default', 'why', whole_queue => true", "22023"),
         ("'missing', 'p', 'why'", "QN013"),

@@ -33,7 +33,7 @@ async fn handle_all(events: Vec<Event>, context: Context, State(pool): State<Poo
         tokio::time::sleep(PAUSE).await;
     }
     if has("defer") && !gate.exists() {
-        return Err(JobError::Deferred { after: PAUSE, reason: "closed".to_owned() });
+        return Err(JobError::deferred(PAUSE, "closed"));
     }
     if has("fail") {
         return Err(JobError::retryable("no rate"));
