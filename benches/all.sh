@@ -1,7 +1,7 @@
 #!/bin/bash
 # Measures every figure of docs/reference/benchmarks.md with the installed queen, in about 30 minutes on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
-#   all.sh [PART...]             runs these parts, or all: sql rivals libraries many-clients http libraries-under-stress
+#   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
 # The part `sql` also rewrites its section of the page, and the chart.
@@ -9,12 +9,13 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 cargo=${CARGO:-cargo}
-all_parts=(sql rivals libraries many-clients http libraries-under-stress)
+all_parts=(sql rivals events libraries many-clients http libraries-under-stress)
 
 prepare() {
     case $1 in
     sql) scripts/pgmq.sh && scripts/prerequisites.sh pgq && "$cargo" build --release --locked -p queen-benches --bin sidebyside ;;
     rivals) benches/jobs/rivals/run.sh --rounds 0 ;;
+    events) benches/events/run.sh --rounds 0 ;;
     libraries*) benches/jobs/run.sh --rounds 0 ;;
     http)
         scripts/pgmq.sh && "$cargo" build --release --locked -p queen-benches --bin http-load &&
@@ -30,6 +31,7 @@ measure() {
     case $part in
     sql) benches/sidebyside/run.sh --rounds 3 --seconds 1 "$@" ;;
     rivals) benches/jobs/rivals/run.sh "$@" ;;
+    events) benches/events/run.sh "$@" ;;
     libraries)
         benches/jobs/run.sh "$@" --measurements \
             32-at-once=2,1000-at-once=2,one-at-a-time=1,latency=3,insert-and-enqueue,without-limit=2,with-limit=2
@@ -57,6 +59,7 @@ check() {
     case $1 in
     # A run of all cases would rewrite the page.
     sql) measure sql --rounds 1 --seconds 0.5 --cases push-one,pop-100,full-speed,full-speed-as-text ;;
+    events) measure events --rounds 1 --events 1000 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
     # pgbench counts the time in which it connects.
     many-clients) measure "$1" --rounds 1 ;;

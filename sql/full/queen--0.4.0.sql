@@ -10050,10 +10050,17 @@ SELECT g.qid,
            + coalesce(d.waiting, 0)
            - CASE WHEN EXISTS (SELECT FROM queen.group_replay) THEN
                  (SELECT count(*) FROM queen.group_replay r
-                   WHERE r.qid = g.qid AND r.pid = g.pid AND r.at_offset > x.settled AND r.consumer_group <> g.consumer_group)
+                   WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
+                     AND r.at_offset > greatest(x.settled, CASE WHEN g.expires_at > clock.now THEN g.batch_end END))
              ELSE 0 END AS pending,
        CASE WHEN g.expires_at > clock.now THEN greatest(g.batch_end - x.settled, 0) ELSE 0 END
-           + coalesce(d.leased, 0) AS processing,
+           + coalesce(d.leased, 0)
+           -- The lease of a conflating group can cover replays for other groups.
+           - CASE WHEN g.expires_at > clock.now AND EXISTS (SELECT FROM queen.group_replay) THEN
+                 (SELECT count(*) FROM queen.group_replay r
+                   WHERE r.qid = g.qid AND r.pid = g.pid AND r.consumer_group <> g.consumer_group
+                     AND r.at_offset > x.settled AND r.at_offset <= g.batch_end)
+             ELSE 0 END AS processing,
        coalesce(g.retries, 0) AS retries,
        clock.now,
        g.is_parallel,
