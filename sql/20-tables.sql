@@ -210,6 +210,17 @@ CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, d
 ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
 ALTER TABLE queen.first_poll REPLICA IDENTITY FULL;
 
+-- How many messages retention has deleted while a group had asked for the queue, but had not popped from it yet.
+-- Housekeeping moves the number to missed_count once the group exists.
+CREATE TABLE queen.early_loss (
+    qid            bigint NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    messages       bigint NOT NULL,
+    PRIMARY KEY (qid, consumer_group)
+) USING heap;
+ALTER TABLE queen.early_loss SET (vacuum_truncate = off);
+ALTER TABLE queen.early_loss REPLICA IDENTITY FULL;
+
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
 CREATE TABLE queen.cursor (
@@ -911,7 +922,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -275,7 +275,9 @@ SELECT g.name AS consumer_group,
        g.pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
-         WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread,
+         WHERE m.gid = g.gid AND m.cause = 'deleted_unread')
+           + coalesce((SELECT e.messages FROM queen.early_loss e
+                        WHERE e.qid = g.qid AND e.consumer_group = g.name AND g.registered), 0) AS deleted_unread,
        (SELECT o.options FROM queen.group_option o WHERE o.gid = g.gid) AS options,
        (SELECT array_agg(t.name ORDER BY t.name) FROM queen.event_type t WHERE t.gid = g.gid) AS event_types,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m WHERE m.gid = g.gid AND m.cause = 'passed') AS passed,

@@ -13,8 +13,9 @@ use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    flow, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription, timer,
+    first_poll, flow, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription, timer,
 };
+use queen_core::id;
 
 /// Compares the clock with the last record of it, and adapts the stored times of all tenants. `seen` is a step that this
 /// process has observed. It never waits: a row that is locked is being written with the new time.
@@ -51,6 +52,7 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
         }
     }
     if step < 0 {
+        first_poll::date_back(step, now);
         flow::make_due(now);
         job_value::date_back(now);
         timer::make_late_ones_due(now);
@@ -74,18 +76,21 @@ fn follow_back(tables: &Tables, queue: &Queue, step: i64, now: i64) {
 /// Moves the ends of leases and pauses back with the clock.
 fn move_ends(consumer: &Consumer<'_>, step: i64, now: i64) {
     let pause_end = |end: i64| end.min((end + step).max(now));
-    // A lease may have begun since the step, so its consumer gets time to renew it.
-    let lease_end =
-        |end: i64| end.min((end + step).max(now + i64::from(consumer.queue.options.lease_time) * 1_000_000));
+    let lease_end = |lease: u128, end: i64| match id::unix_micros(lease).map(clock::from_unix) {
+        // It has begun or was renewed since the step, or is older than the step is long.
+        Some(begin) if begin <= now || end < begin => end,
+        // It may have been renewed since, so its consumer gets time to do that again.
+        _ => end.min((end + step).max(now + i64::from(consumer.queue.options.lease_time) * 1_000_000)),
+    };
     if let Some(before) = consumer.lock_if_busy(now) {
         let mut after = before.clone();
         after.not_before = after.not_before.map(pause_end);
-        after.lease.iter_mut().for_each(|lease| lease.expires_at = lease_end(lease.expires_at));
+        after.lease.iter_mut().for_each(|lease| lease.expires_at = lease_end(lease.id, lease.expires_at));
         delivery_hints::replace_cursor(consumer, &before, &after);
     }
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
     for before in delivery::of_partition(tables, gid, pid) {
-        let due_at = if before.lease.is_some() { lease_end(before.due_at) } else { pause_end(before.due_at) };
+        let due_at = before.lease.map_or(pause_end(before.due_at), |lease| lease_end(lease, before.due_at));
         if due_at < before.due_at && delivery::lock(tables, &before, IfLocked::Skip) == Lock::Held {
             delivery::delete(tables, &before);
             delivery_hints::store_delivery(consumer, &Delivery { due_at, ..before });

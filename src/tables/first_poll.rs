@@ -79,3 +79,14 @@ pub fn remove_orphans() {
         WHERE dropped_qid > 0 AND NOT EXISTS (SELECT FROM queen.queue q WHERE q.qid = p.dropped_qid) FOR UPDATE SKIP LOCKED))";
     spi::execute("forgetting dropped queues", statement, &[]);
 }
+
+/// Moves the times of first pops and waits back with the clock, by the negative `step`.
+pub fn date_back(step: i64, now: i64) {
+    for table in ["first_poll", "first_wait"] {
+        let statement = format!(
+            "UPDATE queen.{table} SET at = least(at + $1 * interval '1 us', $2) \
+              WHERE ctid = ANY (ARRAY(SELECT ctid FROM queen.{table} WHERE at > $2 FOR UPDATE SKIP LOCKED))"
+        );
+        spi::execute("following the clock", &statement, &[step.into(), spi::time(now)]);
+    }
+}

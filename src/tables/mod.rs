@@ -13,6 +13,7 @@ pub mod discard_request;
 pub mod dlq_event;
 pub mod dlq_tally;
 pub mod duplicate_commit;
+pub mod early_loss;
 pub mod erasure;
 pub mod event_type;
 pub mod failed_attempt;

@@ -21,6 +21,7 @@ const BOUNDS: &[(&str, &str)] = &[
     ("missed_count", "housekeeping merges its rows"),
     ("group_replay", "goes after its message"),
     ("event_type", "the types that the subscribers of a group have declared"),
+    ("early_loss", "one for each queue and each group of first_poll or first_wait"),
     ("first_wait", "groupIdleSeconds, or drop_consumer_group"),
     ("worker_report worker_claim", "housekeeping deletes those of workers that are gone"),
     ("dead_letter_record dlq_tally dlq_tally_filed", "dlq_delete_row and dlq_purge; housekeeping merges the counts"),

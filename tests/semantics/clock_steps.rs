@@ -141,3 +141,46 @@ async fn background_workers_and_waits_go_on_after_each_step_of_a_running_clock()
         }
     }
 }
+
+#[tokio::test]
+async fn a_group_that_has_only_waited_gets_the_next_messages() {
+    for is_noticed in [false, true] {
+        let (db, clock) = queue("{}").await;
+        db.run("CALL queen.wait('q', 'waiting', 1)").await;
+        clock.step(-100);
+        db.push("q", "a").await;
+        db.run("SELECT pg_sleep(10)").await;
+        if is_noticed {
+            housekeeping_after(&db, 0).await;
+            housekeeping_after(&db, 200).await;
+        }
+        assert_eq!(db.pop("'q', 'waiting'").await.ids, "a");
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_lease_that_begins_after_the_step_keeps_its_length() {
+    let (db, clock) = queue(r#"{"leaseTime": 2}"#).await;
+    db.push("q", "a").await;
+    clock.step(HOURS_BACK);
+    for (expected, seconds) in [("a", 1), ("", 10), ("", 600), ("a", 0)] {
+        assert_eq!(db.pop("'q', 'g', partition => 'Default', lease_seconds => 600").await.ids, expected);
+        housekeeping_after(&db, seconds).await;
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_late_ack_of_a_reused_key_is_not_taken_for_a_repeat() {
+    let (db, clock) = queue(r#"{"leaseTime": 2}"#).await;
+    let push = "SELECT queen.push('q', '1', transaction_id => 'k', unique_until => 'started')";
+    db.run(push).await;
+    db.pop(TAKE).await;
+    clock.step(HOURS_BACK);
+    db.run(push).await;
+    let batch = db.pop("'q', 'g', partition => 'Default'").await;
+    db.run("SELECT pg_sleep(3)").await;
+    for lease in [format!("'{}'", batch.lease), "NULL".to_owned()] {
+        let ack = format!("SELECT noop FROM queen.ack('{}', 'k', 'completed', 'g', {lease})", batch.partition_id);
+        assert_eq!(db.rows(&ack).await, "f", "{lease}");
+    }
+}

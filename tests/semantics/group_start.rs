@@ -87,3 +87,25 @@ async fn a_dropped_group_starts_anew_only_where_it_was_dropped() {
     db.push("shop.d", "d").await;
     assert_eq!(db.pop_from(BY_NAMESPACE).await.ids, "d");
 }
+
+#[tokio::test]
+async fn a_drop_in_another_namespace_leaves_the_start_alone() {
+    let db = Db::new().await;
+    db.run("SELECT queen.pop_matching('n', NULL, 'g'), queen.pop('other', 'g')").await;
+    db.run("SELECT queen.drop_consumer_group('g', 'other')").await;
+    db.push("n.q", "a").await;
+    assert_eq!(db.pop_from("queen.pop_matching('n', NULL, 'g')").await.ids, "a");
+}
+
+#[tokio::test]
+async fn open_appends_count_in_more_queues_than_one_pop_subscribes_to() {
+    let db = Db::new().await;
+    let (producer, push) =
+        (db.session().await, "SELECT count(queen.push('n.' || n, '1')) FROM generate_series(1, 510) n");
+    db.run(push).await;
+    producer.run(&format!("BEGIN; {push}; SELECT queen.flush()")).await;
+    let pop = "SELECT count(*) FROM queen.pop_matching('n', NULL, 'g', 2000, max_partitions => 0, auto_ack => true)";
+    assert_eq!(db.rows(pop).await, "0");
+    producer.run("COMMIT").await;
+    assert_eq!(db.rows(pop).await, "510");
+}

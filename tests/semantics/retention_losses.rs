@@ -102,3 +102,48 @@ async fn configure_warns_of_options_that_defeat_each_other() {
         assert!(notices.contains(warning) && notices.contains("WARNING") != warning.is_empty(), "{options}: {notices}");
     }
 }
+
+#[tokio::test]
+async fn a_group_that_finds_a_queue_late_learns_what_was_deleted() {
+    for option in ["retentionSeconds", "completedRetentionSeconds"] {
+        let db = Db::new().await;
+        let polls =
+            "SELECT queen.pop_matching('n', NULL, m, subscription_mode => m) FROM unnest('{new,all}'::text[]) m";
+        db.run(&format!(
+            "{polls}; SELECT queen.pop_matching('elsewhere', NULL, 'late'), queen.pop_matching('n', NULL, 'dropped')"
+        ))
+        .await;
+        db.run("CALL queen.wait('q', 'waiting', 1)").await;
+        db.configure("q", &format!(r#"{{"namespace": "n", "{option}": 60}}"#)).await;
+        db.push("q", "a b").await;
+        db.run("SELECT queen.pop('q', batch => 9, auto_ack => true)").await;
+        maintain_after(&db, 61).await;
+        db.run(&format!(
+            "{polls}; SELECT queen.pop('q', 'waiting'), queen.pop('q', 'late'), queen.drop_consumer_group('dropped')"
+        ))
+        .await;
+        let counts = "SELECT string_agg(consumer_group || ' ' || deleted_unread, ', ' ORDER BY consumer_group) FROM queen.consumer_groups WHERE deleted_unread > 0";
+        for _ in 0..2 {
+            assert_eq!(db.rows(counts).await, "all 2, new 2, waiting 2");
+            maintain_after(&db, 0).await;
+        }
+        assert_eq!(
+            db.rows("SELECT count(*), (SELECT count(*) FROM queen.early_loss) FROM queen.problems()").await,
+            "3|0"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_conflating_group_loses_nothing_while_a_newer_message_stays() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"retentionSeconds": 60}"#).await;
+    db.run("SELECT queen.pop('q', 'g', conflation => true)").await;
+    db.push("q", "a b").await;
+    db.run("SELECT pg_sleep(61)").await;
+    db.push("q", "c").await;
+    for (seconds, lost) in [(0, "0"), (61, "1")] {
+        maintain_after(&db, seconds).await;
+        assert_eq!(db.rows("SELECT deleted_unread FROM queen.consumer_groups").await, lost);
+    }
+}

@@ -8,6 +8,7 @@ from database import Database
 TENANT = "00000000-0000-4000-8000-0000000000f3"
 POLL = "SELECT transaction_id FROM queen.pop_matching('shop', 'paid', consumer_group => 'audit')"
 DELETED = "SELECT deleted_unread FROM queen.consumer_groups WHERE queue = 'brief'"
+ABSENT = "SELECT queen.pop_matching('brief', consumer_group => 'absent')"
 SUBSCRIBER = '{"handlers": [{"types": ["a"]}]}'
 
 
@@ -39,7 +40,8 @@ def fill_starts(db, facts):
         db.rows(POLL)
         db.push("shop.paid", "Default", "first", 1)
 
-        db.configure("brief", retentionEnabled=True, retentionSeconds=1)
+        db.rows(ABSENT)
+        db.configure("brief", namespace="brief", retentionEnabled=True, retentionSeconds=1)
         db.pop("brief", "g")
         db.push("brief", "Default", "lost", 1)
         time.sleep(1.1)
@@ -57,4 +59,6 @@ def check_starts(db):
         expect([{"transaction_id": "open"}], db.pop("late", "g", 9, mode="new"))
         expect("first", db.one(POLL))
         expect(1, db.one(DELETED))
+        db.rows(ABSENT)
+        expect(1, db.one(f"{DELETED} AND consumer_group = 'absent'"))
         check_services(db)

@@ -7,7 +7,7 @@ use crate::broker::groups::{activity, start};
 use crate::error::Result;
 use crate::pg::invalidation::list_generation;
 use crate::pg::table::Tables;
-use crate::pg::transaction;
+use crate::pg::{clock, transaction};
 use crate::tables::first_poll::QueueFilter;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
@@ -135,8 +135,8 @@ impl Search<'_> {
     fn members(&self, key: Key) -> Result<Rc<Members>> {
         let (tenant, filter, ..) = &key;
         let generation = list_generation();
-        let first_poll =
-            self.new_since().and_then(|at| start::begin_poll(self.tables, *tenant, self.group, filter, at));
+        let asked_at = self.new_since().unwrap_or_else(clock::now);
+        let first_poll = start::begin_poll(self.tables, *tenant, self.group, filter, asked_at);
         let newest_qid = queue::newest(self.tables);
         let mut queues = queue::of_tenant(self.tables, *tenant)?;
         queues.retain(|queue| filter.matches(&queue.options));
@@ -148,6 +148,9 @@ impl Search<'_> {
             contacts += usize::from(known.is_none());
             let group =
                 if known.is_none() && contacts <= MAX_FIRST_CONTACTS { self.registered(&queue)? } else { known };
+            if contacts > MAX_FIRST_CONTACTS && group.is_none() && first_poll.is_some() {
+                start::note_wait(self.tables, *tenant, &queue.name, self.group, asked_at);
+            }
             members.extend(group.map(|group| (queue, group)));
         }
         if let Some(poll) = first_poll {

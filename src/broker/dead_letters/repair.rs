@@ -68,7 +68,7 @@ pub fn send_planned(plan_id: u128) -> Result<Value> {
     }
     let payload = open(plan_id, &planned)?.ok_or_else(|| {
         refuse(ErrorKind::EncryptionUnavailable, "has a payload that is encrypted with a key that is not configured")
-            .with_hint("Add that key to queen.encryption_keys.")
+            .with_hint("Add that key to the key file, or to queen.encryption_keys.")
     })?;
     check_payload(&payload)?;
     let to = Destination::of(&plan);

@@ -238,7 +238,7 @@ pub fn prepare(
                 ErrorKind::EncryptionUnavailable,
                 "the dead letter cannot be moved: it is encrypted with a key that is not configured",
             )
-            .with_hint("Add that key to queen.encryption_keys."));
+            .with_hint("Add that key to the key file, or to queen.encryption_keys."));
         }
     };
     let transaction_id = match repaired {

@@ -14,8 +14,8 @@ use crate::tables::first_wait::{self, Since};
 use crate::tables::overlap::{self, End};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::start_offset;
 use crate::tables::subscription::{self, QUEUE_MODE, Subscription};
+use crate::tables::{maintenance_progress, start_offset, stored_time};
 
 /// Records that a consumer asks for a queue in which its group does not exist. A transaction that cannot write records
 /// nothing.
@@ -46,26 +46,41 @@ pub fn note_poll(tables: &Tables, tenant: u128, group: &str, poll: &Poll) {
 /// If this is the group's first pop with the filter, returns what [`note_poll`] must record.
 pub fn begin_poll(tables: &Tables, tenant: u128, group: &str, filter: &QueueFilter, at: i64) -> Option<Poll> {
     let is_known = || first_poll::of_group(tables, tenant, group).iter().any(|poll| poll.filter == *filter);
-    (group != QUEUE_MODE && transaction::may_write() && !is_known()).then(|| {
+    (transaction::may_write() && !is_known()).then(|| {
         let newest = queue::newest(tables);
         let newest_qid = queue::first_uncommitted(tables, tenant).map_or(newest, |first| newest.min(first - 1));
         Poll { filter: filter.clone(), at, newest_qid }
     })
 }
 
-/// Returns the time at which a new group starts, if it has asked for the queue before.
-pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
+/// Returns from which time on the queue's messages are for a group that it lacks. `i64::MIN` stands for all of them.
+pub fn asked_since(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
+    requests(tables, queue, group).map(|since| if since.precedes_queue { i64::MIN } else { since.at }).min()
+}
+
+fn requests(tables: &Tables, queue: &Queue, group: &str) -> impl Iterator<Item = Since> {
     let mut polls = first_poll::of_group(tables, queue.tenant, group);
     polls.retain(|poll| {
         poll.filter.matches(&queue.options) && !first_poll::was_dropped(tables, queue.tenant, group, queue.qid)
     });
-    let polled = polls.iter().map(|poll| Since { at: poll.at, precedes_queue: queue.qid > poll.newest_qid });
-    // A group reads a partition whole that is younger than its start.
+    let polled = polls.into_iter().map(|poll| Since { at: poll.at, precedes_queue: queue.qid > poll.newest_qid });
+    polled.chain(first_wait::find(tables, queue.tenant, &queue.name, group))
+}
+
+/// Returns the time at which a new group starts, if it has asked for the queue before.
+pub(super) fn earlier_start(tables: &Tables, queue: &Queue, group: &str) -> Option<i64> {
+    let now = clock::now();
     let time = |Since { at, precedes_queue }| match precedes_queue {
+        // A group reads a partition whole that is younger than its start.
         true => partition::all(tables, queue.qid).map(|partition| partition.created_at - 1).fold(at, i64::min),
+        // The clock was set back, and housekeeping has not moved this time yet.
+        false if stored_time::is_ahead(at, now) => {
+            let step = maintenance_progress::last_clock().0.map_or(0, |last| clock::lead() - last);
+            (at + step).min(now - clock::MIN_STEP)
+        }
         false => at,
     };
-    polled.chain(first_wait::find(tables, queue.tenant, &queue.name, group)).map(time).min()
+    requests(tables, queue, group).map(time).min()
 }
 
 /// Leads a group that was just created to the appends that may have missed it. Returns the partitions whose committed
@@ -86,13 +101,16 @@ pub(super) fn include_open_appends(tables: &Tables, group: &Subscription) -> Vec
     dated_ahead
 }
 
-/// Makes a group whose subscription was deleted in this queue start anew there. With its last one, it starts anew everywhere.
+/// Makes a group whose subscription was deleted in this queue start anew there. With its last one, it starts anew everywhere,
+/// unless it reads a namespace or task to which this queue does not belong.
 pub(super) fn forget_queue(tables: &Tables, queue: &Queue, group: &str) -> Result<()> {
-    if first_poll::of_group(tables, queue.tenant, group).is_empty() {
+    let polls = first_poll::of_group(tables, queue.tenant, group);
+    if polls.is_empty() {
         return Ok(());
     }
     let mut queues = queue::of_tenant(tables, queue.tenant)?.into_iter().rev();
-    match queues.any(|other| subscription::find(tables, other.qid, group).is_some()) {
+    let reads_others = polls.iter().any(|poll| !poll.filter.matches(&queue.options));
+    match reads_others || queues.any(|other| subscription::find(tables, other.qid, group).is_some()) {
         true => first_poll::note_drop(tables, queue.tenant, group, queue.qid),
         false => forget_polls(tables, queue.tenant, group),
     }

@@ -1,13 +1,16 @@
 //! Records what retention takes from groups, before it deletes the evidence.
 
+use crate::broker::groups::start;
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::{Progress, Readers, State};
 use crate::pg::clock;
+use crate::pg::index_scan::Visibility;
 use crate::pg::table::Tables;
 use crate::tables::missed_count::{self, Cause};
 use crate::tables::partition::Partition;
+use crate::tables::queue::Queue;
 use crate::tables::segment::Head;
-use crate::tables::{outcome, replay_item};
+use crate::tables::{early_loss, outcome, replay_item, segment};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashSet};
 
@@ -16,14 +19,36 @@ use std::collections::{BTreeMap, HashSet};
 pub struct Losses {
     /// By group.
     unread: BTreeMap<i64, i64>,
+    /// The groups that have asked for the queue, but do not exist in it: name, start and count.
+    awaited: Option<Vec<(String, i64, i64)>>,
     canary_partitions: OnceCell<HashSet<u128>>,
 }
 
 impl Losses {
     /// Counts the messages of these segments that each reader has not settled.
     pub fn count_unread(&mut self, readers: &Readers<'_>, segments: &[Head]) {
-        for reader in &readers.all {
+        let is_replaced = |reader: &&Consumer<'_>| {
+            reader.group.conflation
+                && segment::tail(reader.tables, reader.partition.pid, Visibility::CommittedNow).offset
+                    > segments[segments.len() - 1].end
+        };
+        for reader in readers.all.iter().filter(|reader| !is_replaced(reader)) {
             *self.unread.entry(reader.group.gid).or_default() += unread(reader, segments);
+        }
+    }
+
+    /// Counts the messages of these segments for each group that is yet to find the queue.
+    pub fn count_awaited(&mut self, tables: &Tables, queue: &Queue, segments: &[Head]) {
+        let with_start = |group: String| start::asked_since(tables, queue, &group).map(|since| (group, since, 0));
+        let awaited = self
+            .awaited
+            .get_or_insert_with(|| early_loss::absent_groups(queue).into_iter().filter_map(with_start).collect());
+        for (_, since, count) in awaited {
+            *count += segments
+                .iter()
+                .filter(|head| head.created_at >= *since)
+                .map(|head| head.end - head.base + 1)
+                .sum::<i64>();
         }
     }
 
@@ -41,7 +66,10 @@ impl Losses {
         });
     }
 
-    pub fn finish(self, tables: &Tables) {
+    pub fn finish(self, tables: &Tables, queue: &Queue) {
+        for (group, _, messages) in self.awaited.into_iter().flatten().filter(|&(.., messages)| messages > 0) {
+            early_loss::add(queue.qid, &group, messages);
+        }
         for (gid, messages) in self.unread.into_iter().filter(|&(_, messages)| messages > 0) {
             missed_count::add(tables, gid, Cause::DeletedUnread, messages);
         }

@@ -94,6 +94,7 @@ pub fn apply(
             if is_too_old(&deleted[0]) {
                 losses.count_unread(&readers, deleted);
             }
+            losses.count_awaited(tables, queue, deleted);
             losses.judge_canaries(&readers, &partition, deleted[0].base, deleted[deleted.len() - 1].end);
         };
         let turn_ends = until.map(|until| until.max(clock::steady() + SHORTEST_TURN));
@@ -141,7 +142,7 @@ pub fn apply(
             break;
         }
     }
-    losses.finish(tables);
+    losses.finish(tables, queue);
     removals.finish(tables, queue.qid);
     Ok(stopped_at)
 }

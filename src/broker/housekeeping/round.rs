@@ -19,6 +19,7 @@ use crate::pg::subtransaction::attempt;
 use crate::pg::table::Tables;
 use crate::pg::{clock, reserve, spi};
 use crate::settings;
+use crate::tables::early_loss;
 use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
@@ -257,6 +258,7 @@ const TIDY: [fn() -> i64; 6] = [
     || {
         rate_window::remove_unused(&Tables::default());
         merge_counters();
+        early_loss::hand_over();
         missed_count::merge();
         stored_time::remove_unused();
         group_replay::remove_unused();

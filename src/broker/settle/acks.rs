@@ -10,6 +10,7 @@ use crate::broker::storage::partitions::partition_of;
 use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
+use crate::tables::stored_time;
 use crate::tables::subscription;
 use queen_core::delivery::ack::{AckResult, INVALID_LEASE, Status};
 use queen_core::id;
@@ -68,7 +69,7 @@ fn is_settled(consumer: &Consumer<'_>, lease: u128, key: &str) -> Result<bool> {
     for found in find_message::find(tables, pid, key)? {
         if is_settled(found.offset) {
             has_settled = true;
-        } else if found.created_at <= popped_at {
+        } else if stored_time::of(tables, pid, found.offset, found.created_at, clock::now()) <= popped_at {
             return Ok(false);
         }
     }

@@ -204,6 +204,11 @@ fn result_of_other(consumer: &Consumer<'_>, ack: &Ack<'_>) -> Result<AckResult> 
     let found = find_message::find(consumer.tables, consumer.partition.pid, ack.transaction_id)?;
     let former = find_message::former_owner(consumer.tables, consumer.partition.pid, ack.transaction_id);
     let mut offsets = found.iter().map(|found| found.offset).chain(former);
+    // The consumer may mean a later message with the key, whose lease has expired.
+    let has_lost_lease = |offset| matches!(consumer.state_of(offset), State::Unsettled(one) if one.lease.is_some() && !one.is_leased(clock::now()));
+    if found.len() + usize::from(former.is_some()) > 1 && offsets.clone().any(has_lost_lease) {
+        return Ok(refused(UNRESOLVABLE));
+    }
     Ok(match offsets.any(|offset| matches!(consumer.state_of(offset), State::Settled)) {
         true if ack.status == Status::Completed => AckResult { success: true, noop: true, ..AckResult::default() },
         true => refused(ALREADY_COMMITTED),

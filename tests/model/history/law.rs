@@ -123,7 +123,11 @@ impl History {
                     .count() as i64
             };
             let (places, counted) = (before.places_of_group(queue, group), count(&new_counts) - count(counts));
-            let least: i64 = places.iter().filter(|place| before.is_reader(place)).map(deleted).sum();
+            let is_replaced = |place: &Place| {
+                before.group_at(place).conflates && after.exists(place) && !after.partition(place).stored().is_empty()
+            };
+            let least: i64 =
+                places.iter().filter(|place| before.is_reader(place) && !is_replaced(place)).map(deleted).sum();
             ensure!(
                 (least..=places.iter().map(deleted).sum()).contains(&counted),
                 "lost: retention has deleted {least} unread messages of {group} in {queue}, and has counted {counted}"
