@@ -50,7 +50,9 @@ async function backlog(): Promise<object> {
   for (let n = 0; n < events; n += KEYS) await pool.query(push, [load]);
   console.log("ready");
   let handled = 0;
-  await subscriber("a", { untilEmpty: true }).on("own", () => handled++).run(url);
+  await subscriber("a", { untilEmpty: true })
+    .on("own", () => handled++)
+    .run(url);
   assert.equal(handled, load === "own" ? events : 0);
   return {};
 }

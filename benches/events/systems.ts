@@ -59,5 +59,6 @@ export async function outbox(port: number, handle: Handle): Promise<Publish> {
     }
   };
   void relay(await pool.connect());
-  return (client, key, event) => client.query("INSERT INTO outbox (key, payload) VALUES ($1, $2)", [key, JSON.stringify(event)]);
+  return (client, key, event) =>
+    client.query("INSERT INTO outbox (key, payload) VALUES ($1, $2)", [key, JSON.stringify(event)]);
 }

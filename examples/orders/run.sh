@@ -4,6 +4,7 @@ set -euo pipefail
 : "${DATABASE_URL:?set it to the URL that make up prints}"
 cd "$(dirname "$0")/../.."
 root=$PWD
+echo "installing the example into target/orders"
 scripts/prerequisites.sh python
 make --silent clients/typescript/node_modules/.package-lock.json
 scripts/node.sh

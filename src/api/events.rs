@@ -64,7 +64,8 @@ pub fn pop_events(call: &Call, args: PopArguments<'_>) -> Result<Datum> {
     let Some((gid, stored_types)) = subscribers::before_pop(&tables, tenant, queue, group, &subscriber)? else {
         return rows.done();
     };
-    let (interest, mut bytes) = (Rc::new(Interest { subscriber, stored_types, passed: 0.into() }), 0);
+    let (interest, mut bytes) =
+        (Rc::new(Interest { subscriber, stored_types, passed: 0.into(), has_spanned: false.into() }), 0);
     for _ in 0..leases {
         let mut request = ClaimRequest::new(interest.subscriber.largest_batch(), lease_seconds, false, None);
         (request.budget.caller, request.budget.events) = (caller, Some(Box::new(Selection::new(interest.clone()))));
@@ -94,6 +95,10 @@ fn put_lease(rows: &mut Rows, batches: &[Batch], interest: &Interest) -> Result<
             others.push(
                 json!({"partitionId": id::format(batch.partition.id), "transactionId": frame.transaction_id_text()}),
             );
+        }
+        if interest.has_spanned.get() && interest.route(frame, &text, is_encrypted).1 == Route::Pass {
+            interest.passed.set(interest.passed.get() + 1);
+            return Ok(());
         }
         ids.push(original_id(frame));
         texts.push(text.into_owned());

@@ -73,6 +73,20 @@ impl Foreign<'_> {
         self.first_in(offset..=offset).is_some()
     }
 
+    /// Returns the first and the last offset of each range between the foreign messages.
+    pub fn cut_out(self, mut first: i64, last: i64) -> Vec<(i64, i64)> {
+        let mut ranges = Vec::new();
+        self.each(first..=last, |offset, is_foreign| {
+            if is_foreign {
+                ranges.extend((first < offset).then_some((first, offset - 1)));
+                first = offset + 1;
+            }
+            true
+        });
+        ranges.extend((first <= last).then_some((first, last)));
+        ranges
+    }
+
     pub fn count(self, offsets: RangeInclusive<i64>) -> i64 {
         let mut count = 0;
         self.each(offsets, |_, is_foreign| {

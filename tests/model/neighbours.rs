@@ -63,9 +63,9 @@ impl Play {
         let (database, mut random) = (cluster.fresh_database_blocking(), Random::new(seed));
         let clock = Clock::repeatable(cluster, &database, START, seed);
         let driver = Rc::new(Driver { runtime, clock, statement_time: Duration::ZERO });
-        let (rate, is_ordered, of_key) = (random.pick(&[0, 0, 2]), seed % 2 == 0, random.pick(&[1, 2, 50]));
+        let (rate, is_ordered, of_key) = (random.pick(&[0, 0, 2]), seed.is_multiple_of(2), random.pick(&[1, 2, 50]));
         let options = json!({
-            "parallel": if is_ordered { "none" } else { "all" }, "rateLimit": rate, "ratePeriodSeconds": 1,
+            "parallel": if is_ordered { "none" } else { "all" }, "rateLimit": rate,
             "partitionConcurrency": of_key, "maxDeliveries": random.pick(&[0, 3]), "deadlines": random.once_in(2),
         });
         let settings = json!({

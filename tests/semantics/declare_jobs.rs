@@ -101,8 +101,8 @@ async fn an_ordered_queue_with_another_group_keeps_all_its_options() {
             assert_eq!(db.rows("SELECT options FROM queen.queue").await, before);
         }
         assert_eq!(declare(&db, "billing", json!({})).await.0, "ordered");
-db.run("SELECT queen.drop_consumer_group('mail')").await;
-// A worker's own group is not in the way.
+        db.run("SELECT queen.drop_consumer_group('mail')").await;
+        // A worker's own group is not in the way.
         assert_eq!(declare(&db, "billing", json!({})).await, quiet("parallel"));
         assert_eq!(declare(&db, "mail", json!({})).await, quiet("parallel"));
     }
@@ -124,9 +124,9 @@ async fn an_ordered_worker_leaves_parallel_alone_and_later_workers_follow_it() {
 
     db.configure("q", r#"{"parallel": "all"}"#).await;
     db.push_to("q", "ada", "a").await;
-db.run("SELECT queen.pop('q', 'billing')").await;
-assert_eq!(declare(&db, "new", json!({"ordered": true})).await, quiet("ordered"));
-let (mode, notes) = declare(&db, "billing", json!({"ordered": true})).await;
+    db.run("SELECT queen.pop('q', 'billing')").await;
+    assert_eq!(declare(&db, "new", json!({"ordered": true})).await, quiet("ordered"));
+    let (mode, notes) = declare(&db, "billing", json!({"ordered": true})).await;
     assert!(mode == "ordered" && notes.contains("may run in any order"), "{notes}");
 }
 
@@ -135,9 +135,9 @@ async fn a_queue_that_an_administrator_has_made_ordered_keeps_the_order_of_all_w
     let db = Db::new().await;
     declare(&db, "g", json!({})).await;
     db.configure("q", r#"{"parallel": "none"}"#).await;
-    let advice =
-        r#"the queue `q` keeps the order of its jobs, and so does the worker; to end it, run: SELECT queen.configure('q', '{"parallel": "all"}')"#;
-    assert_eq!(declare(&db, "g", json!({"attempts": 9})).await, ("ordered".to_owned(), advice.to_owned())); assert_eq!(options(&db).await, "none|27|.dead|true|~");
+    let advice = r#"the queue `q` keeps the order of its jobs, and so does the worker; to end it, run: SELECT queen.configure('q', '{"parallel": "all"}')"#;
+    assert_eq!(declare(&db, "g", json!({"attempts": 9})).await, ("ordered".to_owned(), advice.to_owned()));
+    assert_eq!(options(&db).await, "none|27|.dead|true|~");
     assert_eq!(declare(&db, "g", json!({"ordered": true})).await, quiet("ordered"));
 }
 

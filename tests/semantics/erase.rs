@@ -108,3 +108,15 @@ async fn a_flow_counts_its_erased_members() {
         "finished|1|3"
     );
 }
+
+#[tokio::test]
+async fn the_copies_of_a_dropped_queue_go_and_other_messages_beside_them_stay() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"deadLetterTo": ".dead"}"#).await;
+    push_and_file_dead_letter(&db, "g").await;
+    db.push_to("q.dead", "p", "other").await;
+    db.run("SELECT queen.drop_queue('q')").await;
+    let answer = query_json(&db, "SELECT queen.erase('q', NULL, 'why', whole_queue => true)").await;
+    assert!(answer["copies"] == 1 && answer["stays"] == json!([]), "{answer}");
+    assert_eq!(db.stored_ids("q.dead").await, "other");
+}

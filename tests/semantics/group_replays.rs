@@ -25,6 +25,9 @@ async fn a_group_that_is_away_has_no_backlog_no_alarm_and_no_loss_from_a_replay(
     let (db, id) = failed_beside_another(r#"{"retentionSeconds": 7200}"#).await;
     move_dead_letter(&db, &format!("'{id}'")).await;
     assert_eq!([consume(&db, "q", "g").await, consume(&db, "q", "later").await], ["1", "1"]);
+    let shown = "SELECT (SELECT count(*) FROM queen.list_jobs('{\"queue\": \"q\"}')), count(*) FILTER (WHERE status = 'pending'),
+                        (SELECT to_jsonb(p) ->> 'skipped' FROM queen.seek_preview('q', 'other', to_end => true) p) FROM queen.messages('q')";
+    assert_eq!(db.rows(shown).await, "0|0|0");
     for _ in 0..2 {
         db.run("SELECT pg_sleep(4000); SELECT queen.maintain()").await;
         let other = "SELECT pending, deleted_unread, queen.has_work('q', 'other') FROM queen.consumer_groups WHERE consumer_group = 'other'";

@@ -77,3 +77,48 @@ async fn wrong_settings_are_named() {
         assert!(state == "QN006" && message.contains(text), "{message}");
     }
 }
+
+#[tokio::test]
+async fn a_batch_spans_foreign_events_but_overtakes_no_higher_priority() {
+    for ordered in [true, false] {
+        let db = Db::new().await;
+        let settings = json!({"handlers": [{"types": ["a"], "batch": 50}, {"types": ["b"]}], "ordered": ordered});
+        publish(&db, "__LOW__", "a3 x1 a4 x2 x3 x4 x5 x6 x7 a5 x8").await;
+        publish(&db, "p", "b2").await;
+        publish(&db, "__URGENT__", "a1").await;
+        assert_eq!(handle(&db, &settings).await, ["a1", "b2", "a3 a4 a5"]);
+        assert_eq!(db.rows("SELECT passed, pending FROM queen.consumer_groups").await, "8|0");
+    }
+}
+
+#[tokio::test]
+async fn the_types_of_running_subscribers_hold_whoever_has_declared_last() {
+    let db = Db::new().await;
+    let [old, new] = [json!(["a"]), json!(["a", "b"])].map(|types| json!({"handlers": [{"types": types}]}));
+    for settings in [&old, &new] {
+        handle(&db, settings).await;
+    }
+    publish(&db, "p", "b1").await;
+    assert_eq!(handle(&db, &old).await, ["b1"]);
+    publish(&db, "p", "b2 a3").await;
+    assert_eq!(handle(&db, &json!({"handlers": [{"types": ["a"]}], "ignore": ["b"]})).await, ["a3"]);
+    db.run("SELECT queen.pop('q', 'newest', conflation => true)").await;
+    assert_eq!(db.sqlstate(&format!("SELECT queen.declare_events('q', 'newest', '{old}')")).await, "QN006");
+}
+
+#[tokio::test]
+async fn each_event_of_a_failed_batch_comes_alone_although_one_delivery_is_allowed() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"maxDeliveries": 1}"#).await;
+    publish(&db, "k", "a1 a2").await;
+    publish(&db, "l", "a3").await;
+    let settings = json!({"handlers": [{"types": ["a"], "batch": 9}]});
+    db.run(&format!(
+        "SELECT queen.ack_batch(json_agg(item || jsonb_build_object('leaseId', lease_id, 'status', 'retry')), 'g')
+           FROM queen.pop_events('q', 'g', '{settings}'),
+                jsonb_array_elements(jsonb_build_object('partitionId', partition_id, 'transactionId', transaction_id) || (event::jsonb -> 'others')) item"
+    )).await;
+    let mut handled = handle(&db, &settings).await;
+    handled.sort();
+    assert_eq!(handled, ["a1", "a2", "a3"]);
+}

@@ -56,14 +56,15 @@ pub async fn events_keep_their_order_and_foreign_ones_are_passed(language: Langu
 pub async fn a_failed_batch_costs_only_the_event_that_fails(language: Language) {
     for ordered in [true, false] {
         let scene = Scene::new(language).await;
-        scene.publish("one", "a1 a2:fail a3").await;
+        scene.publish("one", "a1 x1 a2:fail x2 a3").await;
         scene.publish("two", "b4 c5").await;
-        scene.subscribe_until_empty(json!({"types": ["*"], "batch": 9, "ordered": ordered})).await;
+        scene.subscribe_until_empty(json!({"types": ["*"], "ignore": ["x"], "batch": 9, "ordered": ordered})).await;
         let mut done = scene.calls("done");
         done.sort();
         assert_eq!((scene.calls("start")[0].split(' ').count(), done.join(", ")), (5, "a1, a3, b4, c5".to_owned()));
         assert_eq!((scene.attempts("a2"), scene.attempts("a3")), (vec![1, 2], vec![1]));
         assert_eq!(scene.dead_letters("transaction_id").await, ["a2"]);
+        assert_eq!(scene.session.number(PASSED).await, 2);
     }
 }
 
@@ -91,7 +92,7 @@ pub async fn a_batch_comes_again_after_a_stop_a_deferral_and_a_kill(language: La
 
 pub async fn a_handlers_transaction_has_its_effect_once_although_events_come_again(language: Language) {
     let scene = Scene::new(language).await;
-    scene.publish("one", "a1:book a2:book").await;
+    scene.publish("one", "a1:book x1 a2:book").await;
     scene.subscribe_until_empty(json!({"batch": 9})).await;
     scene.publish("one", "a3:book").await;
     scene.session.run("SELECT queen.seek('analytics', 'service', to_timestamp => '-infinity')").await;

@@ -8,6 +8,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
+from pydantic import BaseModel, Field
 
 from conftest import URL, running, value, wait_until_settled
 from queen_jobs import Subscriber, current_job, hooks, publish, testing
@@ -45,12 +46,12 @@ async def test_an_async_handler_gets_committed_events_with_only_the_role_of_a_co
 def test_the_command_runs_jobs_and_subscribers_together(database, queue, tmp_path):
     (tmp_path / "app.py").write_text(f"""
 from queen_jobs import Subscriber, job
-one, two = Subscriber("{queue}", "one"), Subscriber("{queue}", "two", type_at="kind")
+one, two = Subscriber("{queue}", "one"), Subscriber("{queue}", "two", type_at="meta.kind")
 one.on("a")(lambda event: print("one"))
 two.on("b")(lambda event: print("two"))
 task = job("{queue}-jobs", name="task")(lambda: print("task"))
 """)
-    publish(database, queue, {"type": "a", "kind": "b"})
+    publish(database, queue, {"type": "a", "meta": {"kind": "b"}})
     publish(database, f"{queue}-jobs", {"job_type": "task", "payload": {}})
 
     def run(*words):
@@ -69,7 +70,7 @@ def test_captured_events_reach_the_handlers_that_the_broker_would_choose(databas
     subscriber.on("*", batch=1)(lambda events: seen.append((current_job().job_type, events)))
 
     def publish_all():
-        for event in ({"type": "a"}, {"type": "noise"}, {"type": 7, "job_type": "b"}, [1]):
+        for event in ({"type": "a"}, {"type": "noise"}, {"type": 7, "job_type": "b"}, {"n": 1}):
             publish(database, queue, event)
         publish(database, queue, {"type": "b"}, headers={"ce-type": "a"})
 
@@ -81,6 +82,19 @@ def test_captured_events_reach_the_handlers_that_the_broker_would_choose(databas
     assert seen[:4] == seen[4:]
 
 
+def test_an_event_is_stored_as_its_model_writes_it():
+    class Placed(BaseModel, serialize_by_alias=True):
+        order_id: int = Field(alias="orderId")
+
+    with testing.capture() as captured:
+        publish(captured.connection, "q", {"data": Placed(orderId=7)})
+    assert captured.events[0].payload == {"data": {"orderId": 7}}
+
+
+def take_list(events: list[Paid]):
+    """Needs `batch`."""
+
+
 @pytest.mark.parametrize(
     ("mistake", "text"),
     [
@@ -88,6 +102,9 @@ def test_captured_events_reach_the_handlers_that_the_broker_would_choose(databas
         (lambda subscriber: subscriber.on("a")(lambda order, cents: None), "one parameter"),
         (lambda subscriber: subscriber.on("a", "a")(lambda event: None), "`a` already"),
         (lambda subscriber: subscriber.on("a", batch=True), "from 1 to 10000"),
+        (lambda subscriber: subscriber.on("a")(take_list), "needs `batch`"),
+        (lambda subscriber: subscriber.on("a", retry=3), "must be a Retry"),
+        (lambda _: publish(testing.Jobs.connection, "q", [{}, {}]), "one by one"),
         (lambda subscriber: subscriber.run(URL), "has no handler"),
         (lambda _: Subscriber("q", "g", keep_finished=1), "no option `keep_finished`"),
         (lambda _: publish(testing.Jobs.connection, "q", '{"type": "a"}'), "json.loads"),

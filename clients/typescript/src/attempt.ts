@@ -91,8 +91,7 @@ export class Run {
       const alone = afterError(error, envelope.attempt, job.retry);
       const settlement = alone.status === "failed" && isBatch(message) ? splitBatch(summary(error)) : alone;
       this.#inScope(() => {
-        if (alone.status === "failed")
-          void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
+        if (alone.status === "failed") void this.#tell("onError", () => this.settings.onError?.(error, this.#context));
         this.#log(settlement, isExpected(error) ? undefined : alone.traceback);
       });
       return this.#end(settlement, error);
@@ -194,7 +193,8 @@ export class Run {
     const start = `job ${id} (${this.held.envelope ? name.slice(0, 255) : "no job"} in ${queue}), attempt ${attempt}`;
     const pause = `${delay?.toFixed(1)} s`;
     if (dead) logger.error(`${start}: dead letter: ${error}`, stack);
-    else if (splitsBatch) logger.warn(`${start}: the batch has failed, and its events come again one by one: ${error}`, stack);
+    else if (splitsBatch)
+      logger.warn(`${start}: the batch has failed, and its events come again one by one: ${error}`, stack);
     else if (status === "failed") logger.warn(`${start}: failed, next attempt in ${pause}: ${error}`, stack);
     else logger.info(`${start}: ${status === "release" ? "given back" : "deferred"} for ${pause}: ${error}`);
   }

@@ -218,9 +218,11 @@ async function areAllNew(query: Query, ids: string[], group: string): Promise<bo
 
 async function acknowledge(query: Query, message: Message, returned: Returned | undefined): Promise<void> {
   const { partitionId, transactionId, leaseId, event } = message;
-  const answer = event ? fetchText(query, COMPLETE_EVENTS, [leaseId, String(event.ids.length)]) : returned
-    ? fetchText(query, COMPLETE_WITH_RESULT, [JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }])])
-    : fetchText(query, COMPLETE, [partitionId, transactionId, leaseId]);
+  const answer = event
+    ? fetchText(query, COMPLETE_EVENTS, [leaseId, String(1 + event.others.length)])
+    : returned
+      ? fetchText(query, COMPLETE_WITH_RESULT, [JSON.stringify([{ partitionId, transactionId, leaseId, ...returned }])])
+      : fetchText(query, COMPLETE, [partitionId, transactionId, leaseId]);
   if ((await answer) !== "true") {
     throw new LeaseLostError("the lease of the job has ended, so another worker may run it; roll back");
   }

@@ -29,11 +29,15 @@ export interface Declared {
 async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
   const { group, ordered, events, logger } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
-  const wishes = events ? { ...events, attempts } : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
+  const wishes = events
+    ? { ...events, attempts }
+    : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
   const orderedQueues = new Set(ordered ? settings.queues : []);
   for (const queue of settings.queues) {
     const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, [queue, group, JSON.stringify(wishes)]);
-    const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(rows[0]?.[0] ?? "");
+    const { mode, notes, changes }: { mode: string; notes: string[]; changes?: string } = JSON.parse(
+      rows[0]?.[0] ?? "",
+    );
     if (changes) logger.info(changes);
     if (mode === "ordered") orderedQueues.add(queue);
     for (const note of notes) logger.warn(note);

@@ -4,7 +4,7 @@ import { explain } from "./advice.js";
 import type { Connection } from "./connection.js";
 import { isObject, isStorable } from "./input.js";
 import { type Envelope, isBatch, type Message } from "./message.js";
-import { noHandler, type Settlement, splitBatch, undecodable } from "./policy.js";
+import { noEventHandler, noHandler, type Settlement, splitBatch, undecodable } from "./policy.js";
 import type { Settings } from "./settings.js";
 import { HAS_HANDLER } from "./statements.js";
 import { now } from "./waiting.js";
@@ -31,7 +31,7 @@ export class Mismatches {
   ) {}
 
   async ofUnknownType(envelope: Envelope, message: Message): Promise<Settlement> {
-    const dead = noHandler(envelope.name);
+    const dead = (message.event ? noEventHandler : noHandler)(envelope.name);
     if (this.settings.unknownJobsWait === 0) return dead;
     try {
       if (!(await this.#hasHandler(message.queue, envelope.name))) return this.#waiting(dead, envelope, message);

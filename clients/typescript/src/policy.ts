@@ -41,6 +41,11 @@ export function noHandler(name: string): Settlement {
   return deadLetter("permanent", "no_handler", `no handler for job type \`${name}\``);
 }
 
+export function noEventHandler(name: string): Settlement {
+  const advice = "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`";
+  return deadLetter("permanent", "no_handler", `no handler for event type \`${name}\`: ${advice}`);
+}
+
 export function undecodable(problem: string): Settlement {
   return deadLetter("malformed", "decode_error", `decode error: ${problem}`);
 }

@@ -3,7 +3,7 @@
 import type { Database } from "./database.js";
 import { headersAfterHooks, type JobType, pushArguments, storeOf } from "./enqueue.js";
 import { hooks } from "./hooks.js";
-import { knownOptions, text } from "./input.js";
+import { isObject, knownOptions, text } from "./input.js";
 import { encode } from "./json.js";
 
 export interface PublishOptions {
@@ -16,15 +16,24 @@ export interface PublishOptions {
 }
 
 /** Stores an event, whose member `type` names its type, and returns its id. In a transaction, it exists if that commits. */
-export async function publish(database: Database, queue: string, event: object, options: PublishOptions = {}): Promise<string> {
+export async function publish(
+  database: Database,
+  queue: string,
+  event: object,
+  options: PublishOptions = {},
+): Promise<string> {
   const store = storeOf(database);
   knownOptions("publish", options, ["key", "headers", "transactionId"]);
-  if (typeof event !== "object" || event === null) {
-    throw new TypeError("an event is an object; if you have its JSON, pass JSON.parse(text)");
+  if (!isObject(event)) {
+    throw new TypeError("an event is one object, and neither an array nor its JSON");
   }
   const isNumber = Number.isSafeInteger(options.key) || typeof options.key === "bigint";
   const checked = { ...options, key: isNumber ? String(options.key) : (options.key as string | undefined) };
-  const job: JobType = { queue: text("queue", queue), name: "type" in event ? String(event.type) : "", priority: "normal" };
+  const job: JobType = {
+    queue: text("queue", queue),
+    name: "type" in event ? String(event.type) : "",
+    priority: "normal",
+  };
   const named = pushArguments(job, checked);
   const bodies = [encode("event", event)];
   const ownHeaders = hooks.before.length === 0 ? undefined : [headersAfterHooks(job, named)];

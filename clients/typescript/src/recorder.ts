@@ -49,7 +49,8 @@ export class Recorder implements Store {
 
   async publish({ job: { queue }, bodies, named, ownHeaders }: Batch): Promise<string> {
     const { partition: key, transactionId } = named;
-    const isSame = (one: CapturedEvent) => one.queue === queue && one.key === key && one.transactionId === transactionId;
+    const isSame = (one: CapturedEvent) =>
+      one.queue === queue && one.key === key && one.transactionId === transactionId;
     const twin = transactionId && this.events.find(isSame);
     if (twin) return twin.id;
     const id = randomUUID();

@@ -151,7 +151,9 @@ export class Settler {
 
   private async settle(batch: Ended[]): Promise<void> {
     const items = batch.map(({ held, settlement }) => acknowledgment(settlement, held.message, held.envelope?.name));
-    const others = batch.flatMap(({ held }, n) => held.message.event?.others.map((one) => ({ ...items[n], ...one })) ?? []);
+    const others = batch.flatMap(
+      ({ held }, n) => held.message.event?.others.map((one) => ({ ...items[n], ...one })) ?? [],
+    );
     const { rows } = await this.leases.connection.fetch(SETTLE, [JSON.stringify(items.concat(others)), this.group]);
     const refused = new Set(rows.map(([index]) => Number(index)));
     batch.forEach(({ held, settlement, mayBeSettled }, index) => {

@@ -7,7 +7,16 @@ import { listOf, type Schema } from "./schema.js";
 import type { ConnectionOptions, WorkerOptions } from "./settings.js";
 import { Worker } from "./worker.js";
 
-const WORKER_OPTIONS = ["concurrency", "lease", "grace", "unknownJobsWait", "untilEmpty", "healthFile", "onError", "logger"] as const;
+const WORKER_OPTIONS = [
+  "concurrency",
+  "lease",
+  "grace",
+  "unknownJobsWait",
+  "untilEmpty",
+  "healthFile",
+  "onError",
+  "logger",
+] as const;
 
 /** No option changes what other groups get. */
 export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OPTIONS)[number]> {
@@ -22,7 +31,7 @@ export interface SubscriberOptions extends Pick<WorkerOptions, (typeof WORKER_OP
   rate?: { limit: number; per: Duration } | undefined;
   /** Types to pass, although the group has had a handler for them, or has one for `*`. */
   ignore?: string | readonly string[] | undefined;
-  /** The member of the payload that has the type, or a path such as `["meta", "kind"]`. */
+  /** Where the payload has the type, such as `"meta.kind"` or `["meta", "kind"]`. */
   typeAt?: string | readonly string[] | undefined;
 }
 
@@ -56,7 +65,7 @@ export class Subscriber {
     this.declared = {
       handlers: [] as { types: string[]; batch: number | undefined }[],
       ignore: texts("ignore", ignore),
-      typeAt: texts("typeAt", typeAt),
+      typeAt: texts("typeAt", typeof typeAt === "string" ? typeAt.split(".") : typeAt),
       ordered: oneOf("ordered", ordered, [true, false]),
       keyConcurrency: optional("keyConcurrency", keyConcurrency, count),
       rate: limit && [limit.limit, limit.seconds],
@@ -64,14 +73,20 @@ export class Subscriber {
   }
 
   /** Adds the handler of one or several types. */
-  on<Event = Record<string, unknown>>(type: string | readonly string[] | HandlerOptions<Event>, handler: EventHandler<Event>): this {
+  on<Event = Record<string, unknown>>(
+    type: string | readonly string[] | HandlerOptions<Event>,
+    handler: EventHandler<Event>,
+  ): this {
     const options = (typeof type === "string" || Array.isArray(type) ? { type } : type) as HandlerOptions<Event>;
     knownOptions("a handler", options, ["type", "schema", "retry", "timeout"]);
     return this.add(options, undefined, handler);
   }
 
   /** Adds a handler that gets at most `size` events at once. If it fails, they come again in arrays of one. */
-  onBatch<Event = Record<string, unknown>>(options: HandlerOptions<Event> & { size: number }, handler: EventHandler<Event[]>): this {
+  onBatch<Event = Record<string, unknown>>(
+    options: HandlerOptions<Event> & { size: number },
+    handler: EventHandler<Event[]>,
+  ): this {
     knownOptions("a batch", options, ["type", "size", "schema", "retry", "timeout"], '{ type: "*", size: 100 }');
     const { size, schema, ...rest } = options;
     return this.add({ ...rest, schema: optional("schema", schema, listOf) }, count("size", size), handler);

@@ -122,7 +122,15 @@ export async function deliver(
   if (type && (!job || declared.ignore.includes(type))) return false;
   if (!job) throw new TypeError("the event has no type, so it would become a dead letter");
   const payload = declared.handlers.some(({ types, batch }) => batch && types.includes(job.name)) ? [event] : event;
-  await call(job, { id: randomUUID(), name: type ?? ALL_TYPES, key, payload, attempt: 1, correlationId: undefined, headers });
+  await call(job, {
+    id: randomUUID(),
+    name: type ?? ALL_TYPES,
+    key,
+    payload,
+    attempt: 1,
+    correlationId: undefined,
+    headers,
+  });
   return true;
 }
 

@@ -13,7 +13,7 @@ test("captured events reach the handlers that the broker would choose", async ()
     .on("a", (event, { key }) => seen.push([key, event]))
     .onBatch({ type: "*", size: 1 }, (events, { name }) => seen.push([name, events]));
   const publishAll = async () => {
-    for (const event of [{ type: "a" }, { type: "noise" }, { type: 7, job_type: "b" }, [1]]) {
+    for (const event of [{ type: "a" }, { type: "noise" }, { type: 7, job_type: "b" }, { n: 1 }]) {
       await publish(pool, queue, event, { key: 7 });
     }
     const options = { key: 7n, headers: { "ce-type": "a" }, transactionId: "t" };

@@ -28,7 +28,8 @@ async function book(events: { id: string }[], { name, key, firstTime, complete }
   await client.connect();
   try {
     await client.query("BEGIN");
-    if (await firstTime(client)) for (const { id } of events) await publish(client, "booked", { type: name, id }, { key });
+    if (await firstTime(client))
+      for (const { id } of events) await publish(client, "booked", { type: name, id }, { key });
     await complete(client);
     await client.query("COMMIT");
   } finally {

@@ -30,6 +30,8 @@ pub(crate) enum Outcome {
     Unreadable(String),
     /// The worker has no handler for the job type.
     NoHandler(String),
+    /// The same for the type of an event.
+    NoEventHandler(String),
     /// The payload does not have the form of the job type.
     Undecodable(serde_json::Error),
 }
@@ -151,6 +153,15 @@ pub(crate) fn settle(outcome: Outcome, attempt: u32, retry: &Retry, random: f64)
         Outcome::NoHandler(job_type) => {
             let reason = format!("no handler for job type `{job_type}`");
             Settlement::Dead(Death::new("permanent", "no_handler", reason))
+        }
+        Outcome::NoEventHandler(name) => {
+            let advice =
+                "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`";
+            Settlement::Dead(Death::new(
+                "permanent",
+                "no_handler",
+                format!("no handler for event type `{name}`: {advice}"),
+            ))
         }
         Outcome::Undecodable(error) => {
             Settlement::Dead(Death::new("malformed", "decode_error", format!("decode error: {error}")))

@@ -6,7 +6,8 @@
 --   queue              Queue name. A missing queue is created, as by a push.
 --   consumer_group     Name of the group. A missing group is created.
 --   options            A JSON object with any of the queue options parallel, concurrency, partitionConcurrency, rateLimit,
---                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back.
+--                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back. A rateLimit
+--                      is for one second unless you give the group another period.
 --   subscription_mode  Where a new group starts: all or new.
 -- Result: The values of these options that apply to the group.
 -- Errors: QN001 (invalid name); QN006 (invalid value, or the group has read a partition in parallel that would be

@@ -20,7 +20,7 @@
 --         - {"what": "schedule", "name"}: it goes on pushing to the partition, until queen.unschedule.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (no partition or reason, or the transaction is not READ
 --         COMMITTED); QN022 (the queue has requireDiscardApproval, and a dead letter is not discarded yet).
--- Example: SELECT queen.erase('orders', 'customer-17', 'request 4711', dry_run => true);
+-- Example: SELECT queen.erase(queue, 'customer-17', 'request 4711', dry_run => true) FROM queen.queues;
 -- Tables: queen.segment, queen.timer, queen.flow, queen.dead_letter_record, queen.trace, queen.cursor, queen.dlq_event and others
 --         (written).
 -- Locks: The partition and its positions, the names of the queue and its groups, and housekeeping, until the transaction

@@ -155,18 +155,24 @@ pub fn preview(
     let mut effect = Effect::default();
     let mut add = |partition: &Partition, stored: &StoredRange| {
         let upto = committed_after(tables, partition.pid, target, stored);
+        let mut ahead = stored.last - upto;
         let unsettled = match &group {
             Some(group) => {
-                let progress = Consumer { tables, queue, partition, group }.progress(clock::now());
+                let consumer = Consumer { tables, queue, partition, group };
+                let (progress, foreign) = (consumer.progress(clock::now()), consumer.foreign_replays());
+                ahead -= foreign.count(upto + 1..=stored.last);
                 let received = progress.unsettled.iter().map(|delivery| (delivery.first, delivery.last));
-                received.chain([(progress.upto + 1, stored.last)]).collect()
+                received
+                    .chain([(progress.upto + 1, stored.last)])
+                    .flat_map(|(first, last)| foreign.cut_out(first, last))
+                    .collect()
             }
             None => vec![(stored.first, stored.last)],
         };
         let count = |from: i64, to: i64| {
             unsettled.iter().map(|&(first, last)| (last.min(to) - first.max(from) + 1).max(0)).sum::<i64>()
         };
-        let (again, skipped) = (stored.last - upto - count(upto + 1, stored.last), count(stored.first, upto));
+        let (again, skipped) = (ahead - count(upto + 1, stored.last), count(stored.first, upto));
         effect.partitions += i64::from(again + skipped > 0);
         effect.again += again;
         effect.skipped += skipped;

@@ -2,7 +2,7 @@
 
 use crate::broker::groups::options;
 use crate::broker::position::parallel::least_option;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::tables::subscription::{self, Start};
 use crate::tables::{event_type, queue};
@@ -12,6 +12,10 @@ use std::collections::BTreeSet;
 
 pub fn declare(tables: &Tables, tenant: u128, queue: &str, group: &str, subscriber: &Subscriber) -> Result<Answer> {
     let (queue, group) = options::lock(tables, tenant, queue, group, Start::All)?;
+    if group.conflation {
+        let message = "the group has conflation, so an event of another type would replace those of a subscriber";
+        return Err(error(ErrorKind::InvalidOption, message).with_hint("Use a new group."));
+    }
     let mut own = group.own_options();
     let answer =
         subscriber.declare(&mut own, &queue.options, queue::setup(tables, &queue), || least_option(tables, &group));
@@ -37,6 +41,18 @@ pub fn before_pop(
     match find()? {
         None if options::try_lock(tables, tenant, queue, group)? => {
             declare(tables, tenant, queue, group, subscriber).and_then(|_| find())
+        }
+        // Other code has set the group up again, or has ignored a type that this one handles.
+        Some((gid, types))
+            if subscriber.types().any(|name| !types.contains(name))
+                && options::try_lock(tables, tenant, queue, group)? =>
+        {
+            event_type::set(
+                tables,
+                gid,
+                event_type::of_group(tables, gid).into_iter().chain(subscriber.types().cloned()).collect(),
+            );
+            find()
         }
         found => Ok(found),
     }

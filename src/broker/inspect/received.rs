@@ -86,7 +86,11 @@ pub fn spans(consumer: &Consumer<'_>, progress: Progress) -> Vec<Span> {
         delivery.first <= delivery.last
     });
     spans.sort_unstable_by_key(|span| span.delivery.first);
-    spans
+    let parts = |span: Span| {
+        let ranges = consumer.foreign_replays().cut_out(span.delivery.first, span.delivery.last).into_iter();
+        ranges.map(move |(first, last)| Span { delivery: Delivery { first, last, ..span.delivery }, ..span })
+    };
+    spans.into_iter().flat_map(parts).collect()
 }
 
 /// Selects running and retrying spans.

@@ -73,7 +73,8 @@ impl<'t> PartitionProgress<'t> {
             );
             if !has_named_groups || group.name != QUEUE_MODE {
                 unsettled.extend(progress.unsettled.iter().map(|one| (one.first, one.last)));
-                completed = Some(completed.map_or(progress.upto, |least| least.min(progress.upto)));
+                let upto = consumer.foreign_replays().pass(progress.upto, i64::MAX);
+                completed = Some(completed.map_or(upto, |least| least.min(upto)));
             }
         }
         PartitionProgress {

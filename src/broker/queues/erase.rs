@@ -77,16 +77,22 @@ impl<'a> Erasure<'a> {
         lock(Resource::Housekeeping, IfLocked::Wait);
         let scheduled = scope.cancel_scheduled();
         self.stays.extend(scope.schedules().into_iter().map(|name| json!({"what": "schedule", "name": name})));
-        let (messages, copies) = match self.hold(scope)? {
-            Some((queue, partitions)) => (self.empty(scope, &queue, &partitions)?, self.erase_copies(scope, &queue)?),
-            None if scheduled > 0 || !self.stays.is_empty() => (0, 0),
-            None => {
+        let held = self.hold(scope)?;
+        // Copies and traces outlive a dropped queue.
+        let messages = held.as_ref().map_or(Ok(0), |(queue, partitions)| self.empty(scope, queue, partitions))?;
+        self.erase_notes(scope);
+        let copies = self.erase_copies(scope, held.as_ref().map(|(queue, _)| queue))?;
+        self.stays
+            .retain(|one| one["queue"] != scope.queue || scope.partition.is_some_and(|name| one["partition"] != name));
+        if messages + scheduled + copies + self.traces + self.dead_letters == 0 && self.stays.is_empty() {
+            if held.is_none() {
                 return Err(error(
                     ErrorKind::QueueNotFound,
                     format!("there is no queue \"{}\"", names::cut(scope.queue, 64)),
                 ));
             }
-        };
+            pgrx::notice!("nothing is stored there; the name of a partition must match exactly");
+        }
         let mut answer = json!({
             "messages": messages, "scheduled": scheduled, "deadLetters": self.dead_letters, "copies": copies, "traces": self.traces,
         });
@@ -136,33 +142,49 @@ impl<'a> Erasure<'a> {
         transaction::wake_consumers(queue.qid);
         let messages = partitions.iter().map(|partition| retention::delete_all(tables, queue, partition)).sum();
         self.dead_letters += scope.delete_dead_letters(deletable_with(&queue.options), self.reason)?;
+        Ok(messages)
+    }
+
+    fn erase_notes(&mut self, scope: Scope<'_>) {
         self.traces += scope.delete_notes();
         let replays = scope.replay_targets().into_iter();
         self.stays.extend(
             replays.map(|(queue, partition)| json!({"what": "replays", "queue": queue, "partition": partition})),
         );
-        Ok(messages)
     }
 
     /// A copy of a dead letter is in a partition with the name of its original's. That is erased unless it has other messages.
-    fn erase_copies(&mut self, scope: Scope<'_>, source: &Queue) -> Result<i64> {
-        let targets =
-            scope.former_copy_targets().into_iter().chain([".dead".to_owned(), source.options.dead_letter_to.clone()]);
+    fn erase_copies(&mut self, scope: Scope<'_>, source: Option<&Queue>) -> Result<i64> {
+        let targets = scope
+            .former_copy_targets()
+            .into_iter()
+            .chain([".dead".to_owned()])
+            .chain(source.map(|queue| queue.options.dead_letter_to.clone()));
         let name_of = |dead_letter_to| {
-            QueueOptions { dead_letter_to, ..QueueOptions::default() }.dead_letter_destination(&source.name)
+            QueueOptions { dead_letter_to, ..QueueOptions::default() }.dead_letter_destination(scope.queue)
         };
         let mut erased = 0;
         for name in targets.filter_map(name_of).collect::<BTreeSet<_>>() {
-            let scope = Scope { queue: &name, ..scope };
-            let Some((queue, partitions)) = self.hold(scope)? else { continue };
-            let are_copies = self.are_copies(scope, &partitions, &source.name)?;
-            if are_copies.len() > 1 {
-                self.stays.push(json!({"what": "copies", "queue": name, "partition": scope.partition}));
-            } else if are_copies.contains(&true) {
-                erased += self.empty(scope, &queue, &partitions)?;
-            }
+            erased += self.erase_copies_in(Scope { queue: &name, ..scope }, scope.queue)?;
         }
         Ok(erased)
+    }
+
+    fn erase_copies_in(&mut self, scope: Scope<'_>, source: &str) -> Result<i64> {
+        let Some((queue, partitions)) = self.hold(scope)? else { return Ok(0) };
+        let are_copies = self.are_copies(scope, &partitions, source)?;
+        match scope.partition {
+            _ if !are_copies.contains(&true) => Ok(0),
+            _ if are_copies.len() == 1 => self.empty(scope, &queue, &partitions).inspect(|_| self.erase_notes(scope)),
+            None => partitions
+                .iter()
+                .map(|one| self.erase_copies_in(Scope { partition: Some(&one.name), ..scope }, source))
+                .sum(),
+            Some(name) => {
+                self.stays.push(json!({"what": "copies", "queue": scope.queue, "partition": name}));
+                Ok(0)
+            }
+        }
     }
 
     /// Returns the different answers to whether a message or a dead letter is a copy from the queue `source`.

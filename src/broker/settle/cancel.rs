@@ -129,6 +129,9 @@ fn settle(consumer: &Consumer<'_>, offset: i64) -> Result<CancelResult> {
             let problem = "the message is in an ordered partition, in which single messages cannot be cancelled";
             return Err(error(ErrorKind::InvalidArgument, problem).with_hint(match is_parallel {
                 true => "The partition becomes parallel when its current lease ends. Try again then.",
+                false if consumer.group.has_own("parallel") => {
+                    "Set the group's option parallel to \"all\" with queen.configure_group, if it needs no order."
+                }
                 false => "Set the queue's option parallel to \"all\", if its messages need no order.",
             }));
         }

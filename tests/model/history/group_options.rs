@@ -31,12 +31,18 @@ impl History {
         let sql = format!("SELECT queen.configure_group('{queue}', '{group}', '{}')", json!({name: value}));
         let errors: &[&str] = if name == "parallel" && value != "all" { &["QN006"] } else { &[] };
         let Ok(result) = self.try_call(&sql, errors) else { return };
+        let period = self.state().options_of(queue, group).number("ratePeriodSeconds");
         let id = self.state().queues[queue].groups[group].id;
         self.hold(if name == "parallel" { Hold::Queue(queue) } else { Hold::Locks });
         self.change(move |state| {
             state.change_group(queue, id, |group| {
                 group.own.insert(name.to_owned(), value.clone());
                 group.own.retain(|_, value| !value.is_null());
+                if group.own.contains_key("rateLimit") {
+                    group.own.entry("ratePeriodSeconds").or_insert(1.into());
+                } else if name == "rateLimit" {
+                    group.own.remove("ratePeriodSeconds");
+                }
             });
             state.queue_mut(queue).pass_options_on();
         });
@@ -44,7 +50,7 @@ impl History {
         for name in OF_GROUPS {
             ensure_same!(result[name], state.options_of(queue, group).0[name], "the option {name} of {group}");
         }
-        if name == "ratePeriodSeconds" || (name == "rateLimit" && result[name] == 0) {
+        if result["ratePeriodSeconds"] != period || (name == "rateLimit" && result[name] == 0) {
             self.forget_deliveries(queue);
         }
     }

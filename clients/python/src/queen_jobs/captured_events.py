@@ -9,7 +9,7 @@ from typing import Any
 from uuid import UUID, uuid4
 
 from .context import Context, current
-from .encode import encode
+from .encode import encode_event
 from .event_lease import ALL_TYPES
 from .subscriber import Subscriber
 
@@ -29,7 +29,7 @@ class CapturedEvent:
 def calling_handler(subscriber: Subscriber, given: object) -> Iterator[tuple[bool, object]]:
     """Yield whether the event has a handler, and what it has returned, while `current_job` describes the event."""
     event = given if isinstance(given, CapturedEvent) else CapturedEvent(given, subscriber.queue)
-    payload = json.loads(encode(event.payload))
+    payload = json.loads(encode_event(event.payload))
     name = _type_of(payload, event.headers, subscriber.type_at)
     handler = subscriber.handlers.get(name or ALL_TYPES) or subscriber.handlers.get(ALL_TYPES)
     if event.queue != subscriber.queue or name in subscriber.ignored or (name and not handler):

@@ -179,7 +179,7 @@ class Context:
         if self.events and self.is_batch:
             if kept:
                 raise ValueError("a batch of events cannot have a result")
-            batch = {"lease_id": message.lease_id, "events": len(self.events.ids)}
+            batch = {"lease_id": message.lease_id, "events": 1 + len(self.events.others)}
             return driver.fetch(COMPLETE_BATCH, encode(batch), check)
         argument = {**_address(message), "lease_id": message.lease_id}
         if kept is None and self.progress_json is None:

@@ -43,6 +43,11 @@ def encode(value: object, dumper: Dumper | None = None) -> str:
     return text
 
 
+def encode_event(event: object) -> str:
+    """Like `encode`, but other programs read an event, so it has all its fields, under the names that it chooses."""
+    return encode(_plain(event, is_event=True))
+
+
 def _keep_float(match: re.Match[str]) -> str:
     """Write a large float with a decimal place. `jsonb` would turn 6.022e+23 into an integer of another value."""
     if not match[1]:
@@ -53,7 +58,7 @@ def _keep_float(match: re.Match[str]) -> str:
     return digits if "." in digits else f"{digits}.0"
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: Any, *, is_event: bool = False) -> Any:
     match value:
         case Enum():
             return _plain(value.value)
@@ -70,14 +75,15 @@ def _plain(value: Any) -> Any:
                 return value.decode()
             raise ValueError("a job can have bytes only if they are UTF-8; encode others, for example as Base64")
         case Mapping():
-            return {_plain_key(key): _plain(member) for key, member in value.items()}
+            return {_plain_key(key): _plain(member, is_event=is_event) for key, member in value.items()}
         case Sequence() | Set():
-            return [_plain(element) for element in value]
+            return [_plain(element, is_event=is_event) for element in value]
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: _plain(getattr(value, field.name)) for field in dataclasses.fields(value) if field.init}
+        fields = (field.name for field in dataclasses.fields(value) if field.init or is_event)
+        return {name: _plain(getattr(value, name), is_event=is_event) for name in fields}
     if hasattr(type(value), "model_dump"):
         json.dumps(value.model_dump(), default=_refuse_secret, skipkeys=True)
-        return value.model_dump(mode="json", by_alias=False, round_trip=True)
+        return value.model_dump(mode="json", by_alias=None if is_event else False, round_trip=not is_event)
     _refuse_secret(value)
     if hasattr(type(value), "__get_pydantic_core_schema__"):
         from pydantic import TypeAdapter

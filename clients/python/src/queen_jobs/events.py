@@ -7,7 +7,7 @@ from uuid import UUID
 
 from . import hooks
 from .connections import AsyncConnection, Connection, driver_of
-from .encode import encode
+from .encode import encode, encode_event
 from .enqueue import ONE_ID, push_statement, recorders
 
 
@@ -40,11 +40,12 @@ def publish(
         raise TypeError(f"unknown option `{min(unknown)}`; there are headers, key, transaction_id")
     if isinstance(event, str | bytes):
         raise TypeError("an event is a dict, a dataclass or a model; if you have its JSON, pass json.loads(text)")
-    driver, payload = driver_of(connection, "queen_jobs.publish"), encode(event)
+    driver, payload = driver_of(connection, "queen_jobs.publish"), encode_event(event)
+    if not payload.startswith("{"):
+        raise TypeError("an event is a dict, a dataclass or a model; publish several one by one")
     headers = dict(options.get("headers") or {})
     if hooks.before:
-        plain = json.loads(payload)
-        new = hooks.NewJob(str(plain.get("type", "")) if isinstance(plain, dict) else "", queue, headers)
+        new = hooks.NewJob(str(json.loads(payload).get("type", "")), queue, headers)
         for hook in hooks.before:
             hook(new)
     names = {"partition": options.get("key"), "transactionId": options.get("transaction_id")}

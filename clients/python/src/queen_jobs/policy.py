@@ -176,9 +176,11 @@ COMPLETED_BY_FUNCTION = Settlement("retry")
 committed, and otherwise delivers the job again."""
 
 
-def no_handler(job_type: str) -> Settlement:
+def no_handler(job_type: str, *, is_event: bool = False) -> Settlement:
     """Return the result for a job type that the worker does not know."""
-    return Settlement("failed", f"no handler for job type `{job_type}`", dead=("permanent", "no_handler"))
+    advice = "the group has had a handler for it or for `*`; to pass such events, name that type in `ignore`"
+    text = f"no handler for event type `{job_type}`: {advice}" if is_event else f"no handler for job type `{job_type}`"
+    return Settlement("failed", text, dead=("permanent", "no_handler"))
 
 
 def undecodable(problem: str) -> Settlement:

@@ -2,8 +2,9 @@
 
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import is_dataclass
 from datetime import timedelta
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, TypedDict, TypeVar, Unpack, get_origin
 
 from .call import Around
 from .context import Context
@@ -44,6 +45,11 @@ class Handler(Job[..., Any]):
             self._parameters.signature.bind(None)
         except TypeError:
             raise TypeError(f"the handler of `{self.name}` must have one parameter, for the event") from None
+        annotation = next(iter(self._parameters.signature.parameters.values())).annotation
+        if not self.batch and get_origin(annotation) is list and self.name != ALL_TYPES:
+            raise TypeError(f"the handler of `{self.name}` takes a list, so it needs `batch`")
+        if self.batch and (is_dataclass(annotation) or hasattr(annotation, "model_fields") or annotation is dict):
+            raise TypeError(f"with `batch`, the handler of `{self.name}` must take a list")
 
     def arguments(self, payload: Any, *, convert: bool = False) -> dict[str, Any]:
         """Raise `ValueError` if the payload does not fit the annotation."""
@@ -64,7 +70,7 @@ class Subscriber:
     - `key_concurrency`: without order, how many events of one key are handled at once.
     - `rate=(14, 1)`: at most 14 events in any second, over all processes of the group.
     - `ignore`: types to pass, although the group has had a handler for them, or has one for `*`.
-    - `type_at`: the member of the payload that has the type, or a path such as `["meta", "kind"]`.
+    - `type_at`: where the payload has the type, such as `"meta.kind"` or `["meta", "kind"]`.
     - The other options are those of `Worker`. `convert` is true.
     """
 
@@ -81,7 +87,7 @@ class Subscriber:
         **options: Unpack[WorkerOptions],
     ) -> None:
         self.queue, self.group, self.options = queue, group, _checked(options)
-        self.ignored, self.type_at = _texts(ignore), _texts(type_at)
+        self.ignored, self.type_at = _texts(ignore), type_at.split(".") if isinstance(type_at, str) else [*type_at]
         self.handlers: dict[str, Handler] = {}
         self._declared: list[dict[str, object]] = []
         self._limits = {"ordered": ordered, "keyConcurrency": key_concurrency}
@@ -100,7 +106,9 @@ class Subscriber:
         fails, they come again in lists of one. `retry` and `timeout` are those of `job`.
         """
         if not types or not all(isinstance(name, str) and name for name in types):
-            raise TypeError('name the types of the handler, as in @subscriber.on("OrderPlaced"), or "*" for all')
+            raise TypeError('name the types of the handler, as in @subscriber.on("Placed", "Paid"), or "*" for all')
+        if not isinstance(retry, Retry | None):
+            raise TypeError("`retry` must be a Retry, such as Retry(attempts=3)")
         if batch is not None and (type(batch) is not int or not 1 <= batch <= MAX_BATCH):
             raise ValueError(f"`batch` is the most events of one call, from 1 to {MAX_BATCH}, but got {batch!r}")
 
@@ -109,8 +117,9 @@ class Subscriber:
                 if name in self.handlers or name in self.ignored:
                     raise ValueError(f"the subscriber `{self.group}` handles or ignores the type `{name}` already")
                 handler = Handler(function, self.queue, name, retry or Retry(), read_timeout(timeout))
+                handler.batch = batch
                 handler.check_parameters()
-                handler.batch, self.handlers[name] = batch, handler
+                self.handlers[name] = handler
             self._declared.append({"types": types, "batch": batch})
             return function
 

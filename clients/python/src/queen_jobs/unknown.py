@@ -32,7 +32,7 @@ class UnknownJobs:
             return MALFORMED
         if self._wait != 0 and await self._has_handler(context, context.job_type):
             return Settlement("release", "no handler here", after=HAND_OVER_PAUSE)
-        return self._waiting(context, "no handler yet") or no_handler(context.job_type)
+        return self._waiting(context, "no handler yet") or no_handler(context.job_type, is_event=bool(context.events))
 
     def with_other_arguments(self, context: Context, problem: str) -> Settlement:
         """Return the result for a payload that does not fit the function."""

@@ -90,7 +90,8 @@ impl Subscriber {
         problems.into_iter().find(|(is_there, _)| *is_there).map(|(_, problem)| problem.to_owned())
     }
 
-    fn types(&self) -> impl Iterator<Item = &String> {
+    /// Returns the types of its handlers.
+    pub fn types(&self) -> impl Iterator<Item = &String> {
         self.handlers.iter().flat_map(|handler| &handler.types)
     }
 
@@ -119,10 +120,12 @@ impl Subscriber {
     pub fn route(&self, event_type: Option<&str>, stored: &BTreeSet<String>) -> Route {
         let for_all = || self.handler_of(ALL_TYPES);
         let Some(name) = event_type else { return for_all().unwrap_or(Route::Alone) };
-        let is_ignored = self.ignore.iter().any(|ignored| ignored == name);
-        let is_wanted = stored.contains(name) || (!is_ignored && stored.contains(ALL_TYPES));
-        let own = self.handler_of(name).or_else(|| for_all().filter(|_| !is_ignored || is_wanted));
-        own.unwrap_or(if is_wanted { Route::Alone } else { Route::Pass })
+        let is_ignored = |name: &str| self.ignore.iter().any(|ignored| ignored == name);
+        if is_ignored(name) {
+            return Route::Pass;
+        }
+        let is_wanted = stored.contains(name) || (stored.contains(ALL_TYPES) && !is_ignored(ALL_TYPES));
+        self.handler_of(name).or_else(for_all).unwrap_or(if is_wanted { Route::Alone } else { Route::Pass })
     }
 
     /// Gives the group each option that the worker of another group could otherwise decide. `least_parallel` returns the

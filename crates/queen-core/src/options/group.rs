@@ -15,6 +15,8 @@ pub struct GroupOptions {
     chosen: Map<String, Value>,
 }
 
+const PERIOD: &str = "ratePeriodSeconds";
+
 fn names() -> impl Iterator<Item = &'static str> {
     DECLARATIONS.iter().filter(|option| option.for_groups).map(|option| option.name)
 }
@@ -54,7 +56,16 @@ impl GroupOptions {
     /// Applies an administrator's JSON object, in which null takes an earlier choice back.
     pub fn choose(&mut self, changes: &str) -> Result<(), Error> {
         let checked = json!(QueueOptions::configured_default().merge(changes, Mode::Merge)?);
-        for (name, value) in serde_json::from_str::<Map<String, Value>>(changes).unwrap_or_default() {
+        let mut changes: Map<String, Value> = serde_json::from_str(changes).unwrap_or_default();
+        // A limit brings its period along, or the worker of another group could change what it means.
+        match changes.get("rateLimit").or(self.chosen.get("rateLimit")).map(Value::is_null) {
+            Some(true) => _ = changes.entry(PERIOD).or_insert(Value::Null),
+            Some(false) if changes.get(PERIOD).or(self.chosen.get(PERIOD)).is_none_or(Value::is_null) => {
+                _ = changes.insert(PERIOD.to_owned(), checked[PERIOD].clone())
+            }
+            _ => {}
+        }
+        for (name, value) in changes {
             if !names().any(|known| known == name) {
                 let (name, known) = (cut(&name, MAX_SHOWN_CHARS), names().collect::<Vec<_>>().join(", "));
                 let message = format!("option {name} belongs to the whole queue; a group can have {known}");

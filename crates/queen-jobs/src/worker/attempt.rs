@@ -124,7 +124,8 @@ impl Shared {
             let broker = self.database.as_ref().map(|database| &*database.0);
             // The future is large, and would otherwise be a part of each job's.
             let wait = Box::pin(unknown_jobs.without_handler(broker, &wanted, context.age())).await;
-            return wait.unwrap_or_else(|| settle(Outcome::NoHandler(job.job_type.clone())));
+            let outcome = if self.worker.events.is_some() { Outcome::NoEventHandler } else { Outcome::NoHandler };
+            return wait.unwrap_or_else(|| settle(outcome(job.job_type.clone())));
         };
         let attempt = async {
             let handler = match (job_type.run)(job, context, self) {

@@ -43,6 +43,7 @@ impl Search<'_> {
         });
         let popped = priorities.iter().try_for_each(|priority| match priority {
             _ if self.is_complete() => Ok(()),
+            _ if self.request.budget.events.as_ref().is_some_and(|selection| selection.has_left_some()) => Ok(()),
             Priority::Urgent => self.of_reserved(queue, group, reserved.urgent, *priority),
             Priority::Normal => self.of_normal(queue, group, reserved),
             Priority::Low => self.of_reserved(queue, group, reserved.low, *priority),

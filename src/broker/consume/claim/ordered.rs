@@ -103,7 +103,7 @@ fn lease(
     store: impl FnOnce(&mut Cursor, i64),
 ) -> Batch {
     let (attempt, failures) = (cursor.deliveries.record(found.first, found.last), cursor.retries);
-    let has_company = found.last > found.first;
+    let has_company = found.last > found.first || request.lease_id.is_some();
     cursor.lease = request.lease(consumer, &found, attempt, has_company, now);
     match &cursor.lease {
         Some(lease) => {

@@ -20,6 +20,8 @@ pub struct Interest {
     pub subscriber: Subscriber,
     pub stored_types: BTreeSet<String>,
     pub passed: Cell<i64>,
+    /// Whether a lease may have foreign events.
+    pub has_spanned: Cell<bool>,
 }
 
 impl Interest {
@@ -58,6 +60,11 @@ impl Selection {
         Self { interest, opener: Opener::new(), route: Route::Alone, members: 0, misses: 0, stride: 1 }
     }
 
+    /// Returns whether the lease has left an event to another one.
+    pub fn has_left_some(&self) -> bool {
+        self.misses > 0
+    }
+
     fn room(&self) -> i64 {
         (if let Route::Batch { size, .. } = self.route { size.into() } else { 1 }) - self.members
     }
@@ -79,6 +86,9 @@ impl Reader<'_> {
     ) -> Result<Selected> {
         let Some(selection) = &mut budget.events else { return Ok(Selected::Deliver) };
         let (mut run, mut has_ended) = (None, false);
+        // A batch spans the foreign events between its own, unless they would count towards a limit.
+        let options = self.consumer.options();
+        let may_span = options.rate_limit == 0 && options.concurrency == 0 && options.partition_concurrency == 0;
         for segment in &found.segments {
             segment_cache::each_frame(
                 self.consumer.partition.pid,
@@ -89,6 +99,10 @@ impl Reader<'_> {
                     if !has_ended {
                         let (payload, is_encrypted) = selection.opener.open(frame.payload, frame.encrypted)?;
                         let (_, route) = selection.interest.route(frame, &payload, is_encrypted);
+                        if may_span && route == Route::Pass && matches!(run, Some((Route::Batch { .. }, _))) {
+                            selection.interest.has_spanned.set(true);
+                            return Ok(());
+                        }
                         has_ended = run.is_some_and(|(earlier, _)| earlier != route);
                         run = if has_ended { run } else { Some((route, offset)) };
                     }
@@ -98,16 +112,18 @@ impl Reader<'_> {
         }
         let Some((route, last)) = run else { return Ok(Selected::Deliver) };
         let length = last - found.first + 1;
+        let is_repeated = range.counts.attempts_of(found.first) > 0 || range.is_deferred;
         if route == Route::Pass {
             let passed = &selection.interest.passed;
-            passed.set(passed.get() + length);
+            // Those that a batch has spanned are counted already.
+            let is_new = |&offset: &i64| range.counts.attempts_of(offset) == 0 && !range.is_deferred;
+            passed.set(passed.get() + (found.first..=last).filter(is_new).count() as i64);
             range.skip_to(last);
             selection.stride = if has_ended { 1 } else { (2 * length).min(64) };
             budget.is_full |= passed.get() >= MAX_PASSED;
             return Ok(if budget.is_full { Selected::NotNow } else { Selected::ReadAgain });
         }
         // The events of a batch that has failed come one by one, so that the failure finds its event.
-        let is_repeated = range.counts.attempts_of(found.first) > 0 || range.is_deferred;
         let route = if is_repeated { Route::Alone } else { route };
         if selection.members > 0 && route != selection.route {
             selection.misses += 1;
@@ -116,8 +132,8 @@ impl Reader<'_> {
         }
         selection.route = route;
         let room = selection.room().min(budget.messages);
-        if length == selection.stride && length < room {
-            selection.stride = (8 * length).min(room);
+        if !has_ended && found.last - found.first + 1 == selection.stride && selection.stride < room {
+            selection.stride = (8 * selection.stride).min(room);
             return Ok(Selected::ReadAgain);
         }
         found.narrow(found.first, last.min(found.first + room - 1));
