@@ -252,7 +252,7 @@ SELECT g.gid, q.options::jsonb - 'jobSetup' || o.own AS options, o.own
   FROM queen.subscription g
   JOIN queen.queue q ON q.qid = g.qid
  CROSS JOIN LATERAL (SELECT coalesce((g.options::jsonb -> 'declared') || (g.options::jsonb -> 'chosen'), '{}')) o (own);
-COMMENT ON VIEW queen.group_option IS 'Internal: the options that apply to each group.';
+COMMENT ON VIEW queen.group_option IS 'Part of the other views: the options that apply to each group.';
 
 CREATE VIEW queen.consumer_groups WITH (security_barrier) AS
 SELECT g.name AS consumer_group,

@@ -819,6 +819,17 @@ CREATE INDEX first_poll_group_idx ON queen.first_poll (tenant, consumer_group, d
 ALTER TABLE queen.first_poll SET (vacuum_truncate = off);
 ALTER TABLE queen.first_poll REPLICA IDENTITY FULL;
 
+-- How many messages retention has deleted while a group had asked for the queue, but had not popped from it yet.
+-- Housekeeping moves the number to missed_count once the group exists.
+CREATE TABLE queen.early_loss (
+    qid            bigint NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    messages       bigint NOT NULL,
+    PRIMARY KEY (qid, consumer_group)
+) USING heap;
+ALTER TABLE queen.early_loss SET (vacuum_truncate = off);
+ALTER TABLE queen.early_loss REPLICA IDENTITY FULL;
+
 -- Position of a consumer group in a partition. If there are several rows, the row with the highest seq is valid.
 -- PostgreSQL updates a row in place only if no indexed column changes.
 CREATE TABLE queen.cursor (
@@ -1520,7 +1531,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
@@ -2554,7 +2565,8 @@ REVOKE ALL ON FUNCTION queen.pop_each(text, text, int, text, int, text, text, bo
 -- Result: payload_text is the event, or a JSON array of events if the handler takes batches. event is {"type", "key",
 --         "problem", "ids", "others"}. problem says why the event cannot be read, or is null. ids has an id for each event
 --         that stays the same through replays, for queen.process_once. others has {"partitionId", "transactionId"} of each
---         event but the first. All else describes the first event, as in queen.pop.
+--         event of the lease but the first, also of the foreign ones between those of a batch.
+--         All else describes the first event, as in queen.pop.
 -- Errors: Those of pop and declare_events.
 -- Example: SELECT payload_text, queen.ack_lease(lease_id) FROM queen.pop_events('shop', 'audit', '{"handlers": [{"types": ["*"], "batch": 100}]}');
 -- Tables: Those of pop and declare_events; queen.missed_count (written).
@@ -2619,8 +2631,8 @@ REVOKE ALL ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) FROM 
 -- Works like pop, for all queues whose options namespace and task have the given values. At least one of the two is required.
 --
 -- This includes queues that are created later: a group for new messages starts there at its first pop with this filter.
--- Retention waits for the group only from the first pop that finds the queue. A queue that a push creates takes both options from its name: shop and
--- invoices for shop.invoices.
+-- Retention waits for the group only from the first pop that finds the queue, but counts what it has deleted before. A queue
+-- that a push creates takes both options from its name: shop and invoices for shop.invoices.
 --
 -- Arguments:
 --   namespace          Read only queues whose option namespace has exactly this value.
@@ -4255,7 +4267,8 @@ REVOKE ALL ON FUNCTION queen.configure(text, jsonb, text) FROM PUBLIC;
 --   queue              Queue name. A missing queue is created, as by a push.
 --   consumer_group     Name of the group. A missing group is created.
 --   options            A JSON object with any of the queue options parallel, concurrency, partitionConcurrency, rateLimit,
---                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back.
+--                      ratePeriodSeconds, maxDeliveries and deadlines. null takes your earlier value back. A rateLimit
+--                      is for one second unless you give the group another period.
 --   subscription_mode  Where a new group starts: all or new.
 -- Result: The values of these options that apply to the group.
 -- Errors: QN001 (invalid name); QN006 (invalid value, or the group has read a partition in parallel that would be
@@ -4402,7 +4415,7 @@ REVOKE ALL ON FUNCTION queen.drop_queue(text) FROM PUBLIC;
 --         - {"what": "schedule", "name"}: it goes on pushing to the partition, until queen.unschedule.
 -- Errors: QN001 (invalid name); QN013 (no such queue); 22023 (no partition or reason, or the transaction is not READ
 --         COMMITTED); QN022 (the queue has requireDiscardApproval, and a dead letter is not discarded yet).
--- Example: SELECT queen.erase('orders', 'customer-17', 'request 4711', dry_run => true);
+-- Example: SELECT queen.erase(queue, 'customer-17', 'request 4711', dry_run => true) FROM queen.queues;
 -- Tables: queen.segment, queen.timer, queen.flow, queen.dead_letter_record, queen.trace, queen.cursor, queen.dlq_event and others
 --         (written).
 -- Locks: The partition and its positions, the names of the queue and its groups, and housekeeping, until the transaction
@@ -4420,7 +4433,7 @@ CREATE FUNCTION queen.erase(
 
 COMMENT ON FUNCTION queen.erase(text, text, text, boolean, boolean) IS
 'Deletes all messages of a partition, such as those of one customer, with what queen has made of them.
-Example: SELECT queen.erase(''orders'', ''customer-17'', ''request 4711'', dry_run => true);';
+Example: SELECT queen.erase(queue, ''customer-17'', ''request 4711'', dry_run => true) FROM queen.queues;';
 REVOKE ALL ON FUNCTION queen.erase(text, text, text, boolean, boolean) FROM PUBLIC;
 
 -- functions/admin/keep_rate.sql
@@ -8837,7 +8850,7 @@ BEGIN
                        ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
                        ('{0,2,0}', '{compatible_release, first_wait, version_history}'),
                        ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'),
-                       ('{0,4,0}', '{event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
+                       ('{0,4,0}', '{early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -9082,6 +9095,8 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.missed_count FOR EACH STATEME
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.group_replay FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.event_type FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.early_loss FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -10196,6 +10211,7 @@ SELECT g.gid, q.options::jsonb - 'jobSetup' || o.own AS options, o.own
   FROM queen.subscription g
   JOIN queen.queue q ON q.qid = g.qid
  CROSS JOIN LATERAL (SELECT coalesce((g.options::jsonb -> 'declared') || (g.options::jsonb -> 'chosen'), '{}')) o (own);
+COMMENT ON VIEW queen.group_option IS 'Part of the other views: the options that apply to each group.';
 
 CREATE VIEW queen.consumer_groups WITH (security_barrier) AS
 SELECT g.name AS consumer_group,
@@ -10219,7 +10235,9 @@ SELECT g.name AS consumer_group,
        g.pause_reason,
        d.leased_partitions,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m
-         WHERE m.gid = g.gid AND m.cause = 'deleted_unread') AS deleted_unread,
+         WHERE m.gid = g.gid AND m.cause = 'deleted_unread')
+           + coalesce((SELECT e.messages FROM queen.early_loss e
+                        WHERE e.qid = g.qid AND e.consumer_group = g.name AND g.registered), 0) AS deleted_unread,
        (SELECT o.options FROM queen.group_option o WHERE o.gid = g.gid) AS options,
        (SELECT array_agg(t.name ORDER BY t.name) FROM queen.event_type t WHERE t.gid = g.gid) AS event_types,
        (SELECT coalesce(sum(m.messages), 0)::bigint FROM queen.missed_count m WHERE m.gid = g.gid AND m.cause = 'passed') AS passed,

@@ -10,7 +10,7 @@ async fn lines_come_back_as_they_were_written() {
     let db = DeadLetterDatabase::create(0, json!({})).await;
     let [producer, viewer] = ["queen_producer", "queen_viewer"].map(|role| create_login(&[role]));
     let lines = [
-        r#"{"of": {"id": 18446744073709551617}, "n": 1.10}"#,
+        r#"{"of": {"id": 18446744073709551617.0}, "n": 1.10}"#,
         r#"{"n": "C:\\é\u0000", "of": {"id": "18446744073709551617"}}"#,
     ];
     let saved: Vec<u8> =

@@ -115,8 +115,7 @@ async fn a_message_stays_cancelled_without_its_entry_in_the_audit_log() {
     let db = Db::new().await;
     let id = db.rows("SELECT message_id FROM queen.push('q', '1')").await;
     db.run(&format!("SELECT queen.cancel('q', '{id}'); SET queen.audit_log_days = 1")).await;
-    let state =
-        format!("SELECT s.state, r.outcome FROM queen.job_state('q', '{id}') s, queen.job_result('q', '{id}') r");
+    let state = format!("SELECT s, r.outcome FROM queen.job_state('q', '{id}') s, queen.job_result('q', '{id}') r");
     assert_eq!(db.rows(&state).await, "unknown|cancelled");
     db.run("SET statement_timeout = 0; SELECT pg_sleep(200000)").await;
     run_round(&db).await;

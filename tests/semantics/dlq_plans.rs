@@ -783,6 +783,6 @@ async fn the_statement_of_the_guide_replays_all_jobs_of_a_rollback() {
              FROM queen.pop('emails', batch => 150, max_partitions => 150)"#,
     )
     .await;
-    assert_eq!(db.session_as("queen_operator").await.rows(&format!("SELECT count(*) FROM ({replay}) r")).await, "150");
+    assert_eq!(db.rows(&format!("SET ROLE queen_operator; SELECT count(*) FROM ({replay}) r")).await, "150");
     assert_eq!(db.rows("SELECT count(*) FROM queen.dlq('emails')").await, "0");
 }

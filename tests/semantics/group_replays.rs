@@ -25,7 +25,7 @@ async fn a_group_that_is_away_has_no_backlog_no_alarm_and_no_loss_from_a_replay(
     let (db, id) = failed_beside_another(r#"{"retentionSeconds": 7200}"#).await;
     move_dead_letter(&db, &format!("'{id}'")).await;
     assert_eq!([consume(&db, "q", "g").await, consume(&db, "q", "later").await], ["1", "1"]);
-    let shown = "SELECT (SELECT count(*) FROM queen.list_jobs('{\"queue\": \"q\"}')), count(*) FILTER (WHERE status = 'pending'),
+    let shown = "SELECT json_array_length(queen.list_jobs('{}') -> 'jobs'), count(*) FILTER (WHERE status = 'pending'),
                         (SELECT to_jsonb(p) ->> 'skipped' FROM queen.seek_preview('q', 'other', to_end => true) p) FROM queen.messages('q')";
     assert_eq!(db.rows(shown).await, "0|0|0");
     for _ in 0..2 {

@@ -21,7 +21,7 @@ async fn configure_creates_a_queue_with_defaults_and_returns_all_options() {
             "retryBackoff": "exponential", "retryMaxDelay": 0, "retryJitter": 0, "maxElapsedSeconds": 0, "maxDeliveries": 0,
             "deadlines": false, "autoPauseCount": 0, "autoPauseSeconds": 300, "groupIdleSeconds": 0,
             "parallel": "default", "concurrency": 0, "partitionConcurrency": 0, "rateLimit": 0, "ratePeriodSeconds": 1,
-            "overlappingPushes": "parallel", "requireDiscardApproval": false});
+            "overlappingPushes": "parallel", "requireDiscardApproval": false, "replayTo": "all"});
     assert_eq!(response, expected);
     let row = db.rows("SELECT queue, partitions, options FROM queen.queues").await;
     assert!(row.starts_with("a.b|0|"), "configure creates no partition: {row}");

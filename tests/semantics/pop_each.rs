@@ -62,7 +62,7 @@ fn each_message_has_its_own_lease_although_the_clock_has_not_ticked() {
 async fn jobs_share_a_lease_only_in_a_queue_that_is_parallel_now() {
     let db = Db::new().await;
     let take = async |role: &str, arguments: &str| {
-        db.run("RESET ROLE; SELECT queen.drop_queue('q'), queen.configure('q', '{\"parallel\": \"default\"}')").await;
+        db.run("RESET ROLE; SELECT queen.drop_queue('q')").await;
         db.run("SELECT queen.push('q', '1', p) FROM unnest('{Default,Default,a,a,b}'::text[]) p").await;
         db.rows(&format!(
             "SET ROLE {role}; SELECT count(*), count(DISTINCT lease_id) FROM queen.pop_jobs('q', 'g', 9 {arguments})"

@@ -17,7 +17,7 @@ def fill_services(db):
     db.rows("""SELECT queen.configure_group('services', 'failed', '{"rateLimit": 77}')""")
     db.rows("""SELECT queen.declare_events('services', 'subscriber', '{"handlers": [{"types": ["a", "b"]}]}')""")
     db.push("services", "one", "original", {"type": "b"})
-    db.rows("SELECT queen.ack(partition_id, transaction_id, 'dlq', 'failed') FROM queen.pop('services', 'failed')")
+    db.rows("SELECT queen.nack(lease_id, transaction_id, '{}', 'dlq') FROM queen.pop('services', 'failed')")
     db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('services')")
 
 

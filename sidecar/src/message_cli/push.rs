@@ -107,7 +107,8 @@ fn name_at(payload: &str, path: &str) -> Result<String, String> {
         |json, name: &str| Some(serde_json::from_str::<HashMap<String, &RawValue>>(json).ok()?.remove(name)?.get());
     let found = member(payload, path).or_else(|| path.split('.').try_fold(payload, member)).unwrap_or_default();
     if found.starts_with(|c: char| c == '-' || c.is_ascii_digit()) {
-        return Ok(found.to_owned());
+        // Some programs write the id 7 as 7.0.
+        return Ok(found.strip_suffix(".0").unwrap_or(found).to_owned());
     }
     let name = serde_json::from_str::<String>(found).ok().filter(|name| !name.is_empty());
     name.ok_or_else(|| format!("it needs a number or a text that is not empty in the member `{path}`"))

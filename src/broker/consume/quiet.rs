@@ -17,6 +17,8 @@ use std::convert::Infallible;
 const LONGEST: i64 = queen_core::delivery::behind::SILENCE / 2;
 /// The time between two checks of a group that is not quiet.
 const CHECK_INTERVAL: i64 = MAX_SLEEP_MS * 1000;
+/// The end of a wait is a steady time, and each conversion of it differs a little.
+const END_MARGIN: i64 = 100_000;
 
 /// A group without a hint that is due before `until`.
 #[derive(Clone, Copy)]
@@ -39,6 +41,7 @@ impl QuietGroup {
         if horizon <= next_check {
             return None;
         }
+        let horizon = (end + END_MARGIN).min(now + longest);
         let mut until = horizon + 1;
         let Ok(()) = delivery_hint::each_due(tables, gid, horizon, |first| {
             until = first.hint.due_at;
