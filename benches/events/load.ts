@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Event, GROUPS, outbox, pool, queen, subscriber, url } from "./systems.ts";
+import { type Event, GROUPS, none, outbox, pool, queen, subscriber, url } from "./systems.ts";
 
 const KEYS = 1000;
 const PRODUCERS = 20;
@@ -23,7 +23,7 @@ async function stream(): Promise<object> {
     latencies.push(performance.now() - at);
   };
   const port = Number(process.env.NATS_PORT);
-  const publish = await (name === "single" || name === "batch" ? queen(name, handle) : outbox(port, handle));
+  const publish = await (name === "nats" ? outbox(port, handle) : name === "none" ? none(handle) : queen(name, handle));
   const clients = await Promise.all(Array.from({ length: PRODUCERS }, () => pool.connect()));
   console.log("ready");
   const began = performance.now();

@@ -13,6 +13,7 @@ from cpu import cpu_seconds  # type: ignore[import-not-found]
 SYSTEMS = {
     "single": "queen, single events",
     "batch": "queen, batches of up to 100",
+    "paced": "queen, one batch every 20 ms",
     "nats": "outbox and JetStream",
 }
 STEADY_RATE = 300
@@ -37,10 +38,10 @@ def main() -> None:
     """Print the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--events", type=int, default=10_000, help="in a run at full speed")
+    parser.add_argument("--events", type=int, default=5000, help="in a run at full speed")
     options = parser.parse_args()
-    cases = [(system, options.events, "full") for system in SYSTEMS]
-    cases += [(system, 5 * STEADY_RATE, str(STEADY_RATE)) for system in SYSTEMS]
+    cases = [(system, options.events, "full") for system in [*SYSTEMS, "none"]]
+    cases += [(system, 3 * STEADY_RATE, str(STEADY_RATE)) for system in SYSTEMS]
     cases += [("single", 2 * options.events, load) for load in ("own", "foreign")]
     runs = defaultdict(list)
     for _ in range(options.rounds):
@@ -57,6 +58,9 @@ def main() -> None:
     for system, title in SYSTEMS.items():
         cells = [show(system, "full", "rate"), show(system, "full", "cpu"), show(system, str(STEADY_RATE), "p99")]
         print(f"| {title} | {' | '.join(cells)} |")
+    print(
+        f"| the transactions alone, without events | {show('none', 'full', 'rate')} | {show('none', 'full', 'cpu')} | |"
+    )
     handled, passed = (show("single", load, "cpu") for load in ("own", "foreign"))
     print(f"\nIn a backlog, one group needs {handled} µs to handle a single event, and {passed} µs to pass one.")
 

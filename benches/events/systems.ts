@@ -22,16 +22,24 @@ export function subscriber(group: string, options: { untilEmpty?: true; concurre
   return new Subscriber({ queue: "shop", group, logger: { info() {}, warn: fail, error: fail }, ...options });
 }
 
-export async function queen(mode: "single" | "batch", handle: Handle): Promise<Publish> {
+export async function queen(mode: string, handle: Handle): Promise<Publish> {
   for (const group of GROUPS) {
-    const one = subscriber(group);
+    const one = subscriber(group, mode === "paced" ? { concurrency: 1 } : {});
+    const handleAll = async (events: Event[]) => {
+      for (const event of events) handle(group, event);
+      if (mode === "paced") await sleep(20);
+    };
     if (mode === "single") one.on<Event>("own", (event) => handle(group, event));
-    else one.onBatch<Event>({ type: "own", size: 100 }, (events) => events.map((event) => handle(group, event)));
+    else one.onBatch<Event>({ type: "own", size: 100 }, handleAll);
     await one.declare(url);
     void one.run(url);
   }
   await sleep(300);
   return (client, key, event) => publish(client, "shop", event, { key });
+}
+
+export function none(handle: Handle): Publish {
+  return async (_client, _key, event) => GROUPS.map((group) => handle(group, event));
 }
 
 export async function outbox(port: number, handle: Handle): Promise<Publish> {
