@@ -10,7 +10,7 @@ use std::ffi::c_char;
 const PAGES: BlockNumber = 256;
 /// What it gains for each further page of the table `partition`. Retention writes a row for each partition, and the next
 /// push a delivery hint.
-const PAGES_FOR_PARTITIONS: i64 = 2;
+const PAGES_FOR_PARTITIONS: i64 = 4;
 /// What one call needs at most.
 const ROOM: u64 = 24;
 /// The reserve is filled again only if so many pages are free.

@@ -134,7 +134,7 @@ async fn the_steps_of_the_manual_free_a_disk_with_many_partitions() {
     for statement in [vacuum, "SELECT pg_current_xact_id()", vacuum] {
         session.run(statement).await;
     }
-    for round in 0..20 {
+    for round in 0..50 {
         session.run(&push(round)).await;
     }
     assert_eq!(session.pop("'q', batch => 100, max_partitions => 0").await.len(), 100);
