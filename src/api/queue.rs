@@ -1,10 +1,10 @@
 //! SQL functions that configure and drop queues.
 
 use crate::broker::groups::options as group_options;
+use crate::broker::housekeeping::erase::{self, Run};
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
 use crate::broker::queues::declare_jobs::declare;
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
-use crate::broker::queues::erase::{self, Run};
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::{Jsonb, NoArguments, arguments};

@@ -82,6 +82,7 @@ const RULES: [Rules; 5] = [
         folder: "sidecar/src",
         layers: &[
             &["cli", "server"],
+            &["message_cli"],
             &["routes", "dlq_cli"],
             &["middleware"],
             &["background_tasks", "logging"],

@@ -1,6 +1,7 @@
 //! Deletes what has expired or is unused. SQL calls this maintenance: `maintain`, `run_maintenance`.
 
 mod empty_partitions;
+pub mod erase;
 pub mod losses;
 mod old_records;
 pub mod retention;

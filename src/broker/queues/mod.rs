@@ -3,4 +3,3 @@
 pub mod configure;
 pub mod declare_jobs;
 pub mod drop;
-pub mod erase;
