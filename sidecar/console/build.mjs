@@ -4,6 +4,7 @@ import { build } from "esbuild"
 import { readFileSync, rmSync, writeFileSync } from "node:fs"
 import { basename } from "node:path"
 import { fileURLToPath } from "node:url"
+import { minify } from "terser"
 
 const folder = fileURLToPath(new URL(".", import.meta.url))
 process.chdir(folder)
@@ -34,6 +35,11 @@ writeFileSync(`${result}/licences.txt`, packages.map(licence).join(`\n${"-".repe
 
 const files = Object.keys(metafile.outputs).map(file => basename(file))
 const named = (start, end) => files.find(file => file.startsWith(start) && file.endsWith(end))
+
+// The names that terser gives to variables compress better than esbuild's.
+const script = `${result}/${named("main", ".js")}`
+writeFileSync(script, (await minify(readFileSync(script, "utf8"), { module: true, compress: false })).code)
+
 writeFileSync(`${result}/index.html`, `<!doctype html>
 <html lang="en" data-version="{{version}}">
 <meta charset="utf-8">
