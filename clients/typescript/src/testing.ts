@@ -107,11 +107,12 @@ export async function runJob<Input, Output, Result = unknown>(
 
 /** Calls a subscriber's handler for an event, as `runJob` does. Returns false if the event is passed. */
 export async function deliver(
-  { jobs, declared }: Subscriber,
+  subscriber: Subscriber,
   event: object,
   options: { key?: string; headers?: Record<string, unknown> } = {},
 ): Promise<boolean> {
   knownOptions("deliver", options, ["key", "headers"]);
+  const { jobs, declared } = subscriber;
   const { key = DEFAULT_PARTITION, headers = {} } = options;
   // These are the places where the broker looks.
   const at = (...path: string[]) => path.reduce<unknown>((one, name) => (isObject(one) ? one[name] : undefined), event);
