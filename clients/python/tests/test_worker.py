@@ -354,11 +354,15 @@ async def test_a_login_without_the_role_queen_admin_can_run_jobs(database: psyco
     assert log.runs == [(1, 1)]
 
 
-async def test_a_queue_that_keeps_its_order_is_refused(database: psycopg.Connection, queue: str) -> None:
+async def test_a_queue_that_keeps_its_order_keeps_it(
+    database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
+) -> None:
     options = '{"parallel": "none", "maxDeliveries": 3}'
     database.execute("SELECT queen.configure(%s, %s)", [queue, options])
-    with pytest.raises(ValueError, match="keeps the order"):
-        await Worker(Log(queue).job).declare(URL)
+    await Worker(Log(queue).job).declare(URL)
+    assert "keeps the order of its jobs, and so does the worker" in caplog.text
+    mode = database.execute("SELECT options ->> 'parallel' FROM queen.queue WHERE name = %s", [queue]).fetchone()
+    assert mode == ("none",)
 
 
 PROGRAM = """
