@@ -78,9 +78,9 @@ async fn the_list_of_places_has_each_table_that_can_hold_an_encrypted_value() {
     assert_eq!(db.rows(&format!("SELECT relname, attname {unlisted} AND attname ~ 'encrypted|payload$'")).await, "");
     db.run(&format!("SET queen.encryption_keys = '{}'", key("old", "a"))).await;
     fill_each_place(&db).await;
-    let rows = "query_to_xml(format('SELECT %I::text FROM queen.%I', attname, relname), false, false, '')::text";
+    let search = "SELECT %1$L, %2$L FROM queen.%1$I WHERE %2$I::text ~ ''authTag''";
     let has_envelope =
-        format!("SELECT relname, attname FROM (SELECT * {unlisted} OFFSET 0) u WHERE {rows} ~ 'authTag'");
+        db.rows(&format!("SELECT string_agg(format('{search}', relname, attname), ' UNION ') {unlisted}")).await;
     assert_eq!(db.rows(&format!("SET bytea_output = escape; {has_envelope}")).await, "");
 
     db.run(&format!("SET queen.encryption_keys = '{}'", key("new", "b"))).await;
