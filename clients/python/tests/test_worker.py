@@ -361,8 +361,8 @@ async def test_a_queue_that_keeps_its_order_keeps_it(
     database.execute("SELECT queen.configure(%s, %s)", [queue, options])
     await Worker(Log(queue).job).declare(URL)
     assert "keeps the order of its jobs, and so does the worker" in caplog.text
-    mode = database.execute("SELECT options ->> 'parallel' FROM queen.queue WHERE name = %s", [queue]).fetchone()
-    assert mode == ("none",)
+    mode = database.execute("SELECT options::jsonb ->> 'parallel' FROM queen.queue WHERE name = %s", [queue])
+    assert mode.fetchone() == ("none",)
 
 
 PROGRAM = """
