@@ -91,15 +91,15 @@ pub fn grow_with_partitions() {
 }
 
 fn fill(most_pages: i64) {
-    if find().is_some_and(|reserve| free_pages(reserve) >= PLENTY) {
-        let statement = "INSERT INTO queen.reserve SELECT repeat('.', 500) FROM generate_series(1, least($3, \
-            $1 + $2 * greatest(pg_relation_size('queen.partition') / 8192 - 1, 0) - pg_relation_size('queen.reserve') / 8192))";
-        spi::execute(
-            "filling the reserve",
-            statement,
-            &[i64::from(PAGES).into(), PAGES_FOR_PARTITIONS.into(), most_pages.into()],
-        );
-    }
+    let Some(spare) = find().and_then(|reserve| free_pages(reserve).checked_sub(PLENTY)) else { return };
+    // The share of the partitions waits for so much room that it cannot take back what `release_for_traffic` has given.
+    let statement = "INSERT INTO queen.reserve SELECT repeat('.', 500) \
+          FROM (SELECT $2 * greatest(pg_relation_size('queen.partition') / 8192 - 1, 0)) s (pages), \
+               generate_series(1, least($3, \
+                   $1 + CASE WHEN pages <= $4 THEN pages ELSE 0 END - pg_relation_size('queen.reserve') / 8192))";
+    let spare = i64::try_from(spare).unwrap_or(i64::MAX);
+    let arguments = [i64::from(PAGES).into(), PAGES_FOR_PARTITIONS.into(), most_pages.into(), spare.into()];
+    spi::execute("filling the reserve", statement, &arguments);
 }
 
 fn find() -> Option<Oid> {
