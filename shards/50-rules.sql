@@ -15,7 +15,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_queue({queue})', NULL,
      'push push_many pop pop_each pop_jobs pop_json configure configure_json drop_queue seek seek_preview pause_group resume_group cancel '
      'schedule unschedule run_schedule job_state run_now job keep_schedule keep_rate has_handler has_work '
-     'cancel_timer timer partition_list group_lag rate tail_messages queue_status dlq_purge dlq_note declare_jobs'),
+     'cancel_timer timer partition_list group_lag rate tail_messages queue_status dlq_purge dlq_note declare_jobs job_setup'),
     ('one', 'queen_shards.of_partition({partition_id}::text)', NULL,
      'ack message message_groups message_life read record_reveal record_trace traces dlq_delete'),
     ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_lease nack release renew_lease renew_lease_json'),
@@ -26,13 +26,14 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('one', 'queen_shards.of_selection({ids}, {filter})', NULL, 'dlq_request_discard'),
     ('one', '(queen_shards.locate(''find_requests'', ARRAY[{request_id}]))[1]', NULL, 'dlq_approve_discard dlq_reject_discard'),
     ('one', '(queen_shards.locate(''find_flows'', ARRAY[{id}]))[1]', NULL, 'flow_state'),
+    ('one', '(queen_shards.locate(''find_flows'', ARRAY[{flow_id}]))[1]', NULL, 'cancel_flow flow_members'),
     ('one', 'queen_shards.of_plan({plan_id})', NULL, 'dlq_plan_repair dlq_send_repair'),
     ('one', 'queen_shards.of_plan({plan_id})', NULL,
      'dlq_approve dlq_cancel_plan dlq_pause_plan dlq_resume_plan dlq_run dlq_widen dlq_plan_status dlq_plan_records'),
     ('one', 'queen_shards.of_operations({operations}::text)', NULL, 'transaction transaction_json timers_json'),
     ('one', 'queen_shards.of_queue({queue})', NULL, 'job_result run_state erase pop_events declare_events configure_group'),
     ('one', 'queen_shards.of_partition({partition_id}::text)', NULL, 'message_outcomes'),
-    ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_with_result set_progress'),
+    ('one', 'queen_shards.of_lease({lease_id})', NULL, 'ack_with_result set_progress refuse_job'),
     ('one', '0', NULL, 'set_actor_name'),
     ('one', 'queen_shards.first_answering()', NULL, 'compatibility'),
     -- A list: runs on several shards, and merges their results. `detail` is the order of the rows. Shards that cannot be reached
@@ -45,7 +46,7 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('all', 'queen_shards.of_list({queue}, {partition_ids}, NULL)', 'page_cursor COLLATE "C" DESC', 'messages'),
     ('all', 'queen_shards.of_queue_or_all({queue})', 'page_cursor COLLATE "C"', 'jobs'),
     ('all', 'queen_shards.all_shards()', NULL,
-     'depths status oldest_transaction find_names find_jobs dlq_ancestry key_problems trace_names'),
+     'depths status oldest_transaction find_names find_jobs dlq_ancestry key_problems stalls trace_names'),
     ('all', 'queen_shards.all_shards()', 'created_at DESC, id DESC', 'traces_by_name'),
     -- As 'all', but fails if one of the shards cannot be reached.
     ('complete', 'queen_shards.of_queue_or_all({queue})', NULL, 'dlq_export verify drop_consumer_group'),
@@ -77,6 +78,6 @@ SELECT f.name, r.kind, r.shards, r.detail
     ('local', NULL, NULL, 'help current_tenant actor decode_segment depth job_json offset_before place shorten_texts'),
     ('local', NULL, NULL, 'dlq_matches payload_filter check_shards'),
     -- A flow and its members must be in one database.
-    ('refused', NULL, NULL, 'open_flow push_to_flow seal_flow'),
+    ('refused', NULL, NULL, 'open_flow push_to_flow configure_flow seal_flow'),
     ('refused', NULL, NULL, 'flush process_once next set_compatibility')) r(kind, shards, detail, names)
  CROSS JOIN regexp_split_to_table(r.names, ' ') f(name);

@@ -160,6 +160,7 @@ ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
 
 -- The recent pops of a consumer group, in queues with the option rateLimit. Uncommitted rows count, too. A dump does not
 -- contain these rows, so the window is empty after a restore.
+-- A row with the negative gid counts deliveries that were refunded, and its total is the time of their pops.
 CREATE TABLE queen.rate_window (
     gid      bigint NOT NULL,
     total    bigint NOT NULL,              -- running number of the pop's last delivery
@@ -391,6 +392,7 @@ END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
 -- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
+CREATE INDEX dead_letter_record_message_id_idx ON queen.dead_letter_record (message_id);
 
 -- The number of dead letters of each kind and status is the sum of n. Each change of a dead letter adds a row, so that
 -- writers never wait for each other. The code that inserts a dead letter adds the row itself, and triggers add it for
@@ -619,6 +621,7 @@ CREATE TABLE queen.timer (
     last_message_id uuid,
     is_unique      boolean NOT NULL DEFAULT false,     -- pushed with unique_until, so dedupWindowSeconds does not apply
     skipped_runs   bigint,                 -- of a schedule: times at which its last run was unfinished
+    replaced_id    uuid,                   -- the message_id before the last replacement
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
 -- In both indexes by time, updated_at lets a list continue among a million timers that are due at the same instant.
@@ -663,12 +666,12 @@ CREATE TABLE queen.job_value (
     value        text,                     -- JSON, encrypted if is_encrypted
     problem      text                      -- why a result has no value
 ) USING heap;
-CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result);
+CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result, at);
 ALTER TABLE queen.job_value SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 ALTER TABLE queen.job_value REPLICA IDENTITY FULL;
 
--- Scheduled messages that were cancelled together, and so have no entry of their own in the audit log.
+-- Scheduled messages that were cancelled by their key or together, and so have no entry of their own in the audit log.
 CREATE TABLE queen.cancelled_timer (
     message_id uuid CONSTRAINT cancelled_timer_pkey PRIMARY KEY,
     tenant     uuid NOT NULL,
@@ -702,14 +705,106 @@ CREATE TABLE queen.flow (
     cancelled_at   timestamptz,
     cancelled_by   text,
     ended_at       timestamptz,
-    changed_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when it last counted a member, or was sealed
+    changed_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when it last counted a member, or was sealed or woken
     check_at       timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when counting goes on
-    next_member    uuid                    -- and at which message id
+    next_member    uuid,                   -- and at which message id
+    keeps_members  boolean NOT NULL DEFAULT false,
+    stops_on_failure boolean NOT NULL DEFAULT false,
+    is_closed      boolean NOT NULL DEFAULT false,  -- cancelled whole, so it takes no members
+    is_stalled     boolean NOT NULL DEFAULT false
 ) USING heap;
 CREATE INDEX flow_check_at_idx ON queen.flow (check_at) WHERE ended_at IS NULL;
+CREATE INDEX flow_changed_at_idx ON queen.flow (changed_at, check_at) WHERE ended_at IS NULL;
+CREATE INDEX flow_parent_idx ON queen.flow (parent_id) WHERE parent_id IS NOT NULL AND ended_at IS NULL;
 CREATE INDEX flow_ended_at_idx ON queen.flow (ended_at) WHERE ended_at IS NOT NULL;
 ALTER TABLE queen.flow SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
+
+-- An id that a push has returned, although another message does its job: the original of a duplicate, or the timer that has
+-- replaced it.
+CREATE TABLE queen.job_alias (
+    message_id  uuid NOT NULL,
+    leads_to    uuid NOT NULL,
+    tenant      uuid NOT NULL,
+    check_at    timestamptz NOT NULL,      -- when housekeeping decides whether the row is still needed
+    series      bigint NOT NULL,           -- the same for all replacements of one timer
+    replacement bigint NOT NULL,           -- counts them from 1; 0 for a duplicate
+    queue       text COLLATE "C" NOT NULL
+) USING heap;
+CREATE INDEX job_alias_id_idx ON queen.job_alias (message_id);
+CREATE INDEX job_alias_series_idx ON queen.job_alias (series, replacement);
+CREATE INDEX job_alias_check_at_idx ON queen.job_alias (check_at);
+ALTER TABLE queen.job_alias SET (vacuum_truncate = off);
+ALTER TABLE queen.job_alias REPLICA IDENTITY FULL;
+
+-- The members of the flows that keep them, and their replays.
+CREATE TABLE queen.flow_member (
+    flow_id    uuid NOT NULL,
+    member_id  uuid NOT NULL,              -- as its push has returned it
+    message_id uuid NOT NULL,              -- the same, or that of its original, or of the replay
+    tenant     uuid NOT NULL,
+    added_at   timestamptz NOT NULL,       -- of the member
+    kind       bigint NOT NULL,            -- 0 a member, 1 one that has failed, 2 a replay that the flow has not noticed, 3 another
+    queue      text COLLATE "C" NOT NULL,
+    outcome    text                        -- how a member that has failed is counted
+) USING heap;
+CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
+CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);
+ALTER TABLE queen.flow_member SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_member REPLICA IDENTITY FULL;
+
+-- What retention has deleted of the messages in flow_member, for each of their groups.
+CREATE TABLE queen.kept_outcome (
+    tenant         uuid NOT NULL,
+    message_id     uuid NOT NULL,
+    at             timestamptz,
+    is_encrypted   boolean NOT NULL,
+    queue          text COLLATE "C" NOT NULL,
+    partition      text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    outcome        text NOT NULL,
+    actor          text,
+    value          text,                   -- these two are as in job_value
+    problem        text
+) USING heap;
+CREATE INDEX kept_outcome_idx ON queen.kept_outcome (tenant, queue, message_id);
+ALTER TABLE queen.kept_outcome SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.kept_outcome REPLICA IDENTITY FULL;
+
+-- A flow is counted as soon as its groups have reached this offset; with the pid 0, at once. Without the row, that only takes
+-- longer, so a dump does not have it.
+CREATE TABLE queen.flow_wait (
+    pid            bigint NOT NULL,
+    at_offset      bigint NOT NULL,
+    flow_id        uuid NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL  -- empty for all
+) USING heap;
+CREATE INDEX flow_wait_idx ON queen.flow_wait (pid, consumer_group, at_offset);
+ALTER TABLE queen.flow_wait SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_wait REPLICA IDENTITY FULL;
+
+-- What housekeeping has seen of a group that may be stalled. A dump does not have it.
+CREATE TABLE queen.group_pace (
+    gid           bigint CONSTRAINT group_pace_pkey PRIMARY KEY,
+    settled       bigint NOT NULL,
+    seen_at       timestamptz NOT NULL,
+    first_seen_at timestamptz NOT NULL,    -- with this number of settled messages
+    ended_after   timestamptz              -- when it last had another
+) USING heap;
+ALTER TABLE queen.group_pace SET (vacuum_truncate = off);
+
+-- Since when workers have given back a job that they cannot run. After a restore, its wait begins again.
+CREATE TABLE queen.refused_job (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    at        timestamptz NOT NULL,        -- of the last refusal, whose row is valid
+    first_at  timestamptz NOT NULL,
+    lease_id  uuid NOT NULL
+) USING heap;
+CREATE INDEX refused_job_idx ON queen.refused_job (gid, pid, at_offset, at);
+ALTER TABLE queen.refused_job SET (vacuum_truncate = off);
+ALTER TABLE queen.refused_job REPLICA IDENTITY FULL;
 
 -- The last ten runs of each schedule, and its last completed one.
 CREATE TABLE queen.schedule_run (
@@ -922,7 +1017,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'job_alias', 'flow_member', 'kept_outcome', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');

@@ -24,6 +24,9 @@ SELECT 'planned repairs', p.tenant, p.queue, p.repair_payload, coalesce(p.repair
 SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f.is_encrypted
   FROM queen.flow f WHERE f.payload IS NOT NULL
  UNION ALL
+SELECT 'results', k.tenant, k.queue, convert_to(k.value, 'UTF8'), k.is_encrypted
+  FROM queen.kept_outcome k WHERE k.value IS NOT NULL
+ UNION ALL
 SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
   FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
 COMMENT ON VIEW queen.encryptable_value IS 'Part of needed_keys and verify: every stored value that can be encrypted.';
@@ -643,7 +646,11 @@ SELECT f.flow_id,
        f.settled,
        f.created_at,
        f.sealed_at,
-       f.ended_at
+       f.ended_at,
+       f.consumer_group,
+       f.keeps_members,
+       f.stops_on_failure,
+       f.stops_on_failure AND f.ended_at IS NULL AND f.cancelled_at IS NULL AND f.dead + f.expired > 0 AS is_stopped
   FROM queen.flow f
   LEFT JOIN LATERAL (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = f.flow_id AND f.ended_at IS NULL) m(unfinished) ON true
  WHERE f.tenant = (SELECT queen.current_tenant());
@@ -656,7 +663,7 @@ COMMENT ON COLUMN queen.flows.state IS 'open, sealed, finished (the last job is 
 COMMENT ON COLUMN queen.flows.total IS 'Number of members.';
 COMMENT ON COLUMN queen.flows.unfinished IS 'Members that have not ended, or are not counted yet.';
 COMMENT ON COLUMN queen.flows.completed IS 'Members that a consumer has completed.';
-COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time, even if they were replayed later.';
+COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. Only with keeps_members does a replay change that.';
 COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, replaced by their timer_key, or dropped with their queue.';
 COMMENT ON COLUMN queen.flows.skipped IS 'Members that their group was moved past, or began behind.';
 COMMENT ON COLUMN queen.flows.expired IS 'Members whose deadline has passed, or that retention has deleted first.';
@@ -664,6 +671,10 @@ COMMENT ON COLUMN queen.flows.settled IS 'Members that have ended in a way that 
 COMMENT ON COLUMN queen.flows.created_at IS 'When the flow was opened.';
 COMMENT ON COLUMN queen.flows.sealed_at IS 'When it was sealed or cancelled.';
 COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted after that.';
+COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
+COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member.';
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.workers WITH (security_barrier) AS

@@ -145,6 +145,14 @@ sql_functions! {
     queen_declare_events => Confirms api::events::declare_events;
     queen_pop_events => Writes api::events::pop_events;
     queen_erase => Confirms api::queue::erase;
+    queen_stalls => Reads api::stalls::stalls;
+    queen_configure_flow => Writes api::flows::configure_flow;
+    queen_flow_members => Reads api::flows::flow_members;
+    queen_cancel_flow => Writes api::flows::cancel_flow;
+    queen_refuse_job => Writes api::workers::refuse_job;
+    queen_job_setup => Reads api::queue::job_setup;
+    queen_resolve_job => Reads api::jobs::resolve_job;
+    queen_cancel_after => Reads api::wait::cancel_after;
     queen_drop_queue => Confirms api::queue::drop_queue;
     queen_dlq => Reads api::dlq::dlq;
     queen_dlq_list => Reads api::dlq::dlq_list;

@@ -769,6 +769,7 @@ ALTER TABLE queen.group_activity REPLICA IDENTITY FULL;
 
 -- The recent pops of a consumer group, in queues with the option rateLimit. Uncommitted rows count, too. A dump does not
 -- contain these rows, so the window is empty after a restore.
+-- A row with the negative gid counts deliveries that were refunded, and its total is the time of their pops.
 CREATE TABLE queen.rate_window (
     gid      bigint NOT NULL,
     total    bigint NOT NULL,              -- running number of the pop's last delivery
@@ -1000,6 +1001,7 @@ END $$;
 CREATE INDEX dead_letter_record_failed_at_idx ON queen.dead_letter_record (tenant, failed_at, id);
 -- The function dlq_list reads each kind of dead letter that matches its filter from this index, newest first.
 CREATE INDEX dead_letter_record_kind_idx ON queen.dead_letter_record (kind, status, failed_at, id);
+CREATE INDEX dead_letter_record_message_id_idx ON queen.dead_letter_record (message_id);
 
 -- The number of dead letters of each kind and status is the sum of n. Each change of a dead letter adds a row, so that
 -- writers never wait for each other. The code that inserts a dead letter adds the row itself, and triggers add it for
@@ -1228,6 +1230,7 @@ CREATE TABLE queen.timer (
     last_message_id uuid,
     is_unique      boolean NOT NULL DEFAULT false,     -- pushed with unique_until, so dedupWindowSeconds does not apply
     skipped_runs   bigint,                 -- of a schedule: times at which its last run was unfinished
+    replaced_id    uuid,                   -- the message_id before the last replacement
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, queue, timer_key)
 ) USING heap;
 -- In both indexes by time, updated_at lets a list continue among a million timers that are due at the same instant.
@@ -1272,12 +1275,12 @@ CREATE TABLE queen.job_value (
     value        text,                     -- JSON, encrypted if is_encrypted
     problem      text                      -- why a result has no value
 ) USING heap;
-CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result);
+CREATE INDEX job_value_offset_idx ON queen.job_value (gid, pid, at_offset, is_result, at);
 ALTER TABLE queen.job_value SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
 ALTER TABLE queen.job_value REPLICA IDENTITY FULL;
 
--- Scheduled messages that were cancelled together, and so have no entry of their own in the audit log.
+-- Scheduled messages that were cancelled by their key or together, and so have no entry of their own in the audit log.
 CREATE TABLE queen.cancelled_timer (
     message_id uuid CONSTRAINT cancelled_timer_pkey PRIMARY KEY,
     tenant     uuid NOT NULL,
@@ -1311,14 +1314,106 @@ CREATE TABLE queen.flow (
     cancelled_at   timestamptz,
     cancelled_by   text,
     ended_at       timestamptz,
-    changed_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when it last counted a member, or was sealed
+    changed_at     timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when it last counted a member, or was sealed or woken
     check_at       timestamptz NOT NULL DEFAULT pg_catalog.clock_timestamp(),  -- when counting goes on
-    next_member    uuid                    -- and at which message id
+    next_member    uuid,                   -- and at which message id
+    keeps_members  boolean NOT NULL DEFAULT false,
+    stops_on_failure boolean NOT NULL DEFAULT false,
+    is_closed      boolean NOT NULL DEFAULT false,  -- cancelled whole, so it takes no members
+    is_stalled     boolean NOT NULL DEFAULT false
 ) USING heap;
 CREATE INDEX flow_check_at_idx ON queen.flow (check_at) WHERE ended_at IS NULL;
+CREATE INDEX flow_changed_at_idx ON queen.flow (changed_at, check_at) WHERE ended_at IS NULL;
+CREATE INDEX flow_parent_idx ON queen.flow (parent_id) WHERE parent_id IS NOT NULL AND ended_at IS NULL;
 CREATE INDEX flow_ended_at_idx ON queen.flow (ended_at) WHERE ended_at IS NOT NULL;
 ALTER TABLE queen.flow SET (vacuum_truncate = off, toast.vacuum_truncate = off,
     autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 5000);
+
+-- An id that a push has returned, although another message does its job: the original of a duplicate, or the timer that has
+-- replaced it.
+CREATE TABLE queen.job_alias (
+    message_id  uuid NOT NULL,
+    leads_to    uuid NOT NULL,
+    tenant      uuid NOT NULL,
+    check_at    timestamptz NOT NULL,      -- when housekeeping decides whether the row is still needed
+    series      bigint NOT NULL,           -- the same for all replacements of one timer
+    replacement bigint NOT NULL,           -- counts them from 1; 0 for a duplicate
+    queue       text COLLATE "C" NOT NULL
+) USING heap;
+CREATE INDEX job_alias_id_idx ON queen.job_alias (message_id);
+CREATE INDEX job_alias_series_idx ON queen.job_alias (series, replacement);
+CREATE INDEX job_alias_check_at_idx ON queen.job_alias (check_at);
+ALTER TABLE queen.job_alias SET (vacuum_truncate = off);
+ALTER TABLE queen.job_alias REPLICA IDENTITY FULL;
+
+-- The members of the flows that keep them, and their replays.
+CREATE TABLE queen.flow_member (
+    flow_id    uuid NOT NULL,
+    member_id  uuid NOT NULL,              -- as its push has returned it
+    message_id uuid NOT NULL,              -- the same, or that of its original, or of the replay
+    tenant     uuid NOT NULL,
+    added_at   timestamptz NOT NULL,       -- of the member
+    kind       bigint NOT NULL,            -- 0 a member, 1 one that has failed, 2 a replay that the flow has not noticed, 3 another
+    queue      text COLLATE "C" NOT NULL,
+    outcome    text                        -- how a member that has failed is counted
+) USING heap;
+CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
+CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);
+ALTER TABLE queen.flow_member SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_member REPLICA IDENTITY FULL;
+
+-- What retention has deleted of the messages in flow_member, for each of their groups.
+CREATE TABLE queen.kept_outcome (
+    tenant         uuid NOT NULL,
+    message_id     uuid NOT NULL,
+    at             timestamptz,
+    is_encrypted   boolean NOT NULL,
+    queue          text COLLATE "C" NOT NULL,
+    partition      text COLLATE "C" NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    outcome        text NOT NULL,
+    actor          text,
+    value          text,                   -- these two are as in job_value
+    problem        text
+) USING heap;
+CREATE INDEX kept_outcome_idx ON queen.kept_outcome (tenant, queue, message_id);
+ALTER TABLE queen.kept_outcome SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE queen.kept_outcome REPLICA IDENTITY FULL;
+
+-- A flow is counted as soon as its groups have reached this offset; with the pid 0, at once. Without the row, that only takes
+-- longer, so a dump does not have it.
+CREATE TABLE queen.flow_wait (
+    pid            bigint NOT NULL,
+    at_offset      bigint NOT NULL,
+    flow_id        uuid NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL  -- empty for all
+) USING heap;
+CREATE INDEX flow_wait_idx ON queen.flow_wait (pid, consumer_group, at_offset);
+ALTER TABLE queen.flow_wait SET (vacuum_truncate = off);
+ALTER TABLE queen.flow_wait REPLICA IDENTITY FULL;
+
+-- What housekeeping has seen of a group that may be stalled. A dump does not have it.
+CREATE TABLE queen.group_pace (
+    gid           bigint CONSTRAINT group_pace_pkey PRIMARY KEY,
+    settled       bigint NOT NULL,
+    seen_at       timestamptz NOT NULL,
+    first_seen_at timestamptz NOT NULL,    -- with this number of settled messages
+    ended_after   timestamptz              -- when it last had another
+) USING heap;
+ALTER TABLE queen.group_pace SET (vacuum_truncate = off);
+
+-- Since when workers have given back a job that they cannot run. After a restore, its wait begins again.
+CREATE TABLE queen.refused_job (
+    gid       bigint NOT NULL,
+    pid       bigint NOT NULL,
+    at_offset bigint NOT NULL,
+    at        timestamptz NOT NULL,        -- of the last refusal, whose row is valid
+    first_at  timestamptz NOT NULL,
+    lease_id  uuid NOT NULL
+) USING heap;
+CREATE INDEX refused_job_idx ON queen.refused_job (gid, pid, at_offset, at);
+ALTER TABLE queen.refused_job SET (vacuum_truncate = off);
+ALTER TABLE queen.refused_job REPLICA IDENTITY FULL;
 
 -- The last ten runs of each schedule, and its last completed one.
 CREATE TABLE queen.schedule_run (
@@ -1531,7 +1626,7 @@ BEGIN
                            'parallel_cursor', 'delivery', 'ready', 'dead_letter_record', 'dlq_tally', 'dlq_tally_filed', 'dropped_duplicate', 'trace',
                            'trace_name', 'dlq_event', 'replay_plan', 'replay_item', 'processed_message', 'timer', 'count_history',
                            'version_history', 'compatible_release', 'first_wait', 'outcome', 'job_value', 'cancelled_timer', 'flow',
-                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'dlq_event_seq_seq',
+                           'schedule_run', 'watched_job', 'actor_name', 'start_offset', 'first_poll', 'missed_count', 'group_replay', 'event_type', 'early_loss', 'job_alias', 'flow_member', 'kept_outcome', 'dlq_event_seq_seq',
                            'queue_qid_seq', 'partition_pid_seq', 'subscription_gid_seq']
   LOOP
     PERFORM pg_catalog.pg_extension_config_dump(('queen.' || t)::pg_catalog.regclass, '');
@@ -1547,11 +1642,12 @@ END $$;
 -- none at all if it has never popped.
 --
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
--- The id of a flow cancels its last job, but not its members.
+-- The id of a flow cancels its last job, and queen.cancel_flow also its members.
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, and to a replay. The id of a
+--                   replaced timer cancels nothing, and a WARNING names its successor.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
 --                   groups.
 -- Result: The state of the message before the call.
@@ -1559,7 +1655,7 @@ END $$;
 --         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
 --           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
 --           message comes again after a rollback.
---         - done: the group has completed it, or it is a dead letter.
+--         - done: the group has completed it, or it is a dead letter without a replay.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;
@@ -1585,7 +1681,8 @@ REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 -- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
 -- returns false. If the caller's transaction rolls back, the timer stays.
 --
--- The call can come too late, so the consumer of a timeout should check whether it still applies.
+-- The call can come too late, so the consumer of a timeout should check whether it still applies. queen.job_result reports
+-- the job as cancelled for seven days.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -1594,7 +1691,7 @@ REVOKE ALL ON FUNCTION queen.cancel(text, uuid, text) FROM PUBLIC;
 -- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
 -- Errors: None.
 -- Example: SELECT queen.cancel_timer('reminders', 'invoice-7');
--- Tables: queen.timer (deleted from).
+-- Tables: queen.timer (deleted from); queen.cancelled_timer (written).
 -- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
 CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
     RETURNS boolean
@@ -1639,19 +1736,19 @@ REVOKE ALL ON FUNCTION queen.flush() FROM PUBLIC;
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned. For NULL, the result is NULL.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__.
--- Result: One of these. A dead letter that was replayed or repaired has the state of the new message for the same
---         group. A cancelled message or a dead letter gets that state back if a seek lets the group complete it.
+-- Result: One of these. The id leads on as in queen.job_result.
+--         A cancelled message or a dead letter gets that state back if a seek lets the group complete it.
 --         - scheduled: its time has not come, or it is the last job of a flow that has not finished.
 --         - waiting: before the first attempt, or between two. In a queue without groups, it waits for any group.
 --         - running: a consumer has a lease on it. Others see that when the pop has committed.
 --         - done: the group has completed or skipped it. Also if it has failed, and no dead letter of it is kept.
 --         - dead: it is a dead letter, open or discarded.
 --         - unknown: the queue has no such message or group, the message was cancelled, or retention has removed it. A dead
---           letter stays dead after that, unless its push had a transaction_id.
+--           letter stays dead after that.
 -- Errors: QN001 (invalid name); 22023 (consumer_group is NULL, and only named groups read the queue).
 -- Example: SELECT queen.job_state('emails', message_id) FROM queen.push('emails', '{"to": "ada@example.com"}', delay => '1 day');
 -- Tables: queen.timer, queen.queue, queen.partition, queen.segment, queen.transaction_id, queen.subscription, queen.cursor,
---         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event (read).
+--         queen.parallel_cursor, queen.delivery, queen.dead_letter_record, queen.dlq_event, queen.job_alias (read).
 -- Locks: None.
 CREATE FUNCTION queen.job_state(queue text, message_id uuid, consumer_group text DEFAULT NULL)
     RETURNS text
@@ -2280,7 +2377,8 @@ REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
 -- Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
 -- this after an empty pop.
 --
--- Messages count while they run, wait for a retry or at a limit, or are due in a timer. Those for later do not count, and
+-- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
+-- all run or have ended. Those for later do not count, and
 -- a paused group has no work.
 --
 -- Arguments:
@@ -2288,7 +2386,7 @@ REVOKE ALL ON FUNCTION queen.has_handler(text, text, text, text) FROM PUBLIC;
 --   consumer_group  Name of the consumer group, which its first pop creates. NULL means __QUEUE_MODE__.
 -- Errors: QN001 (invalid name).
 -- Example: SELECT queen.has_work('emails');
--- Tables: queen.timer, and those of depths (read).
+-- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
 -- Locks: None.
 CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
     RETURNS boolean
@@ -2300,6 +2398,34 @@ COMMENT ON FUNCTION queen.has_work(text, text) IS
 this after an empty pop.
 Example: SELECT queen.has_work(''emails'');';
 REVOKE ALL ON FUNCTION queen.has_work(text, text) FROM PUBLIC;
+
+-- functions/consume/job_setup.sql
+
+-- Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
+--
+-- Arguments:
+--   queue           The same as in queen.declare_jobs.
+--   consumer_group  The same as in queen.declare_jobs.
+--   settings        The same as in queen.declare_jobs.
+-- Result: {"mode", "isDeclared", "rateLimit", "ratePeriodSeconds"}. mode is as in queen.declare_jobs. isDeclared says whether that call
+--         would change nothing. The others are the queue's options.
+-- Errors: Those of declare_jobs.
+-- Example: SELECT queen.job_setup('emails');
+-- Tables: queen.queue, queen.subscription, queen.first_wait (read).
+-- Locks: None.
+CREATE FUNCTION queen.job_setup(
+    queue text,
+    consumer_group text DEFAULT '__QUEUE_MODE__',
+    settings jsonb DEFAULT '{}'
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_job_setup';
+
+COMMENT ON FUNCTION queen.job_setup(text, text, jsonb) IS
+'Tells a worker that may not call queen.declare_jobs how it must take the jobs of a queue. Changes nothing.
+Example: SELECT queen.job_setup(''emails'');';
+REVOKE ALL ON FUNCTION queen.job_setup(text, text, jsonb) FROM PUBLIC;
 
 -- functions/consume/nack.sql
 
@@ -2736,6 +2862,41 @@ COMMENT ON FUNCTION queen.process_once(text, uuid, text) IS
 Example: SELECT queen.process_once(''billing'', message_id) FROM queen.pop(''orders'', ''billing'');';
 REVOKE ALL ON FUNCTION queen.process_once(text, uuid, text) FROM PUBLIC;
 
+-- functions/consume/refuse_job.sql
+
+-- Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
+--
+-- The job waits while queen.has_handler knows another worker for it, and until `wait` after its first refusal. Its delivery does not count
+-- towards the rate limit. The worker settles the job afterwards, so that it can first report a dead letter.
+--
+-- Arguments:
+--   lease_id        The lease under which the job was delivered.
+--   transaction_id  Transaction id of the message.
+--   worker          Name of the asking worker.
+--   job_type        The unknown type. NULL if only the arguments do not fit.
+--   wait            With NULL, the job waits only for another worker. With 0, not even for that.
+-- Result: The seconds for which the worker gives the job back, with the status release. NULL if it becomes a dead letter. 0 if the
+--         lease has ended.
+-- Errors: QN017 (the lease has this transaction id in several partitions).
+-- Example: SELECT queen.refuse_job(lease_id, transaction_id, 'web-1 4711', 'send_fax', '15 minutes') FROM queen.pop_jobs('emails');
+-- Tables: queen.cursor, queen.delivery, queen.segment, queen.worker_report (read); queen.refused_job, queen.rate_window (written).
+-- Locks: The call never waits for a lock.
+CREATE FUNCTION queen.refuse_job(
+    lease_id uuid,
+    transaction_id text,
+    worker text,
+    job_type text,
+    wait interval DEFAULT NULL
+)
+    RETURNS float8
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_refuse_job';
+
+COMMENT ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) IS
+'Decides about a job that a worker cannot run, because it does not know the type or the arguments. The job libraries call it.
+Example: SELECT queen.refuse_job(lease_id, transaction_id, ''web-1 4711'', ''send_fax'', ''15 minutes'') FROM queen.pop_jobs(''emails'');';
+REVOKE ALL ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) FROM PUBLIC;
+
 -- functions/consume/release.sql
 
 -- Ends a lease early, without counting a failure. Its unsettled messages are delivered again. Returns the number of partitions.
@@ -2949,9 +3110,93 @@ COMMENT ON FUNCTION queen.ack_with_result(uuid, text, text) IS
 Example: SELECT a.success FROM queen.pop(''exports'') m, queen.ack_with_result(m.lease_id, m.transaction_id, ''{"rows": 7}'') a;';
 REVOKE ALL ON FUNCTION queen.ack_with_result(uuid, text, text) FROM PUBLIC;
 
+-- functions/outcomes/cancel_flow.sql
+
+-- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
+--
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for.
+--
+-- Arguments:
+--   flow_id  As in queen.flow_members.
+-- Result: {"cancelled", "left"}. A job counts once for each group. left counts those that go on, and a WARNING names them:
+--         - ordered: they are in an ordered partition.
+--         - busy: another transaction is changing them. Call again.
+--         - duplicate: their push was a duplicate, so the job is also somebody else's.
+--         - noGroup: no group of the flow reads them yet.
+-- Errors: 22023 (there is no such flow).
+-- Example: SELECT queen.cancel_flow(queen.open_flow('reports', '{}'));
+-- Tables: Those of cancel_jobs; queen.flow (written); queen.watched_job, queen.flow_member (read).
+-- Locks: Those of cancel_jobs. The call waits for open transactions that have added members.
+CREATE FUNCTION queen.cancel_flow(
+    flow_id uuid
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_cancel_flow';
+
+COMMENT ON FUNCTION queen.cancel_flow(uuid) IS
+'Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
+Example: SELECT queen.cancel_flow(queen.open_flow(''reports'', ''{}''));';
+REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
+
+-- functions/outcomes/configure_flow.sql
+
+-- Turns on options of a flow that has no members yet. Returns its id.
+--
+-- Arguments:
+--   flow_id          The id that queen.open_flow returned.
+--   keep_members     Keep the outcome and the result of each member for queen.flow_members, whatever their queues' retention is.
+--                    A member that is replayed before the flow ends counts as its replay does.
+--   stop_on_failure  Push the last job only if all members are completed. While one is a dead letter, the flow waits for its replay.
+--                    If a member cannot be completed any more, the last job is cancelled. This turns keep_members on, too.
+-- Errors: 22023 (there is no such flow, or it has members or is sealed).
+-- Example: SELECT queen.configure_flow(queen.open_flow('reports', '{}'), stop_on_failure => true);
+-- Tables: queen.flow (written); queen.watched_job (read).
+-- Locks: The flow, until the transaction ends.
+CREATE FUNCTION queen.configure_flow(
+    flow_id uuid,
+    keep_members boolean DEFAULT false,
+    stop_on_failure boolean DEFAULT false
+)
+    RETURNS uuid
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_configure_flow';
+
+COMMENT ON FUNCTION queen.configure_flow(uuid, boolean, boolean) IS
+'Turns on options of a flow that has no members yet. Returns its id.
+Example: SELECT queen.configure_flow(queen.open_flow(''reports'', ''{}''), stop_on_failure => true);';
+REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
+
+-- functions/outcomes/flow_members.sql
+
+-- Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
+--
+-- The list lasts for seven days after the flow's end, and for as long as its last job is unfinished or an open dead letter.
+--
+-- Arguments:
+--   flow_id   The id that queen.open_flow returned, or the message id of its last job, also after a replay.
+--   redacted  As in queen.job_result.
+-- Result: message_id and queue are those of the push. The other columns are as in queen.job_result, for the flow's groups.
+-- Errors: 22023 (there is no such flow, or it does not keep its members); QN011 (damaged segment).
+-- Example: SELECT outcome, result FROM queen.flow_members(queen.configure_flow(queen.open_flow('reports', '{}'), keep_members => true));
+-- Tables: Those of job_result; queen.flow, queen.flow_member, queen.watched_job (read).
+-- Locks: None.
+CREATE FUNCTION queen.flow_members(
+    flow_id uuid,
+    redacted boolean DEFAULT false
+)
+    RETURNS TABLE (message_id uuid, queue text, state text, outcome text, result jsonb, result_text text, result_error text, error text)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_flow_members';
+
+COMMENT ON FUNCTION queen.flow_members(uuid, boolean) IS
+'Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
+Example: SELECT outcome, result FROM queen.flow_members(queen.configure_flow(queen.open_flow(''reports'', ''{}''), keep_members => true));';
+REVOKE ALL ON FUNCTION queen.flow_members(uuid, boolean) FROM PUBLIC;
+
 -- functions/outcomes/flow_state.sql
 
--- Returns the row of the view queen.flows for one flow, or none.
+-- Returns the state and the counts of one flow, as in the view queen.flows, or no row.
 --
 -- Arguments:
 --   id  The id that queen.open_flow returned.
@@ -2967,12 +3212,15 @@ CREATE FUNCTION queen.flow_state(id uuid)
     SET jit = off
     AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM queen.flows f WHERE f.flow_id = $1;
+    RETURN QUERY
+    SELECT f.flow_id, f.name, f.queue, f.parent_id, f.state, f.total, f.unfinished, f.completed, f.dead, f.cancelled, f.skipped,
+           f.expired, f.settled, f.created_at, f.sealed_at, f.ended_at
+      FROM queen.flows f WHERE f.flow_id = $1;
 END
 $$;
 
 COMMENT ON FUNCTION queen.flow_state(uuid) IS
-'Returns the row of the view queen.flows for one flow, or none.
+'Returns the state and the counts of one flow, as in the view queen.flows, or no row.
 Example: SELECT s.state, s.total, s.unfinished FROM queen.open_flow(''reports'', ''{}'') f, queen.flow_state(f) s;';
 REVOKE ALL ON FUNCTION queen.flow_state(uuid) FROM PUBLIC;
 
@@ -2980,13 +3228,14 @@ REVOKE ALL ON FUNCTION queen.flow_state(uuid) FROM PUBLIC;
 
 -- Returns what became of a job: its state, outcome, result, progress and last error.
 --
--- It writes nothing, and works on a standby. A dead letter that was replayed or repaired has the answer of the new message.
+-- It writes nothing, and works on a standby. The id leads to the message that does the job: the original of a duplicate,
+-- the timer that has replaced a scheduled one, or the replay or repair of a dead letter.
 --
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned, or the id of a flow for its last job.
---   consumer_group  Name of the consumer group. NULL means the queue's only group, or else __QUEUE_MODE__. For a group that
---                   does not exist, the job waits.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__ if the queue has it. Otherwise the job has ended when
+--                   all its groups have settled it, and the worst outcome counts. For a group that does not exist, the job waits.
 --   redacted        If true, redact result, progress and payload as queen.messages does.
 -- Result: One row.
 --         - state: scheduled, waiting, running, ended, or unknown if the queue has no such message. That is also so before
@@ -2999,10 +3248,9 @@ REVOKE ALL ON FUNCTION queen.flow_state(uuid) FROM PUBLIC;
 --         - error: the last failure of a job that is retried, or that of its dead letter.
 --         - attempts, started_at, ended_at: NULL where queen does not know, as for a job that was completed without a result.
 --         - payload_text, traceback: only if the job was pushed with the header "x-show-payload": true.
--- Errors: QN001 (invalid name); 22023 (consumer_group is NULL, and several named groups read the queue); QN011 (damaged
---         segment).
+-- Errors: QN001 (invalid name); QN011 (damaged segment).
 -- Example: SELECT r.state, r.outcome, r.result FROM queen.push('exports', '{}') p, queen.job_result('exports', p.message_id) r;
--- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer (read).
+-- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer, queen.kept_outcome (read).
 -- Locks: None.
 CREATE FUNCTION queen.job_result(
     queue text,
@@ -3025,7 +3273,7 @@ REVOKE ALL ON FUNCTION queen.job_result(text, uuid, text, boolean) FROM PUBLIC;
 
 -- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
 --
--- The arguments describe the last job. Add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
+-- The arguments describe the last job. Choose options with queen.configure_flow, add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
 -- message id of the last job, for queen.job_result, queen.wait_job and queen.cancel. That job gets the header
 -- x-queen-flow-counts: {"total", "completed", "dead", "cancelled", "skipped", "expired", "settled"}.
 --
@@ -3290,7 +3538,7 @@ REVOKE ALL ON FUNCTION queen.find_messages(text, text, int, int) FROM PUBLIC;
 --
 -- Arguments:
 --   queue       Queue name.
---   message_id  The message_id that queen.push returned.
+--   message_id  The message_id that queen.push returned. If that message is gone, it leads on as in queen.job_result.
 --   redacted    If true, redact the message as queen.messages does.
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
@@ -3322,7 +3570,7 @@ BEGIN
         SELECT m.* INTO message
           FROM queen.locate_message($1, $2) l CROSS JOIN queen.messages_at(ARRAY[l.partition_id], ARRAY[l.at_offset], $3) m;
         IF NOT FOUND THEN
-            RETURN NULL;
+            RETURN (SELECT queen.job(r.in_queue, r.as_message, $3) FROM queen.resolve_job($1, $2) r WHERE r.as_message <> $2);
         END IF;
         entries := ARRAY(SELECT j FROM queen.received_jobs(NULL, $1, NULL, message.partition_id, message."offset", redacted => $3) j
                           ORDER BY j.consumer_group COLLATE "C");
@@ -3458,7 +3706,8 @@ REVOKE ALL ON FUNCTION queen.jobs(text, text, text, text, int, boolean) FROM PUB
 --   max_ms    Stop searching after this many milliseconds.
 --   redacted  If true, search and show the payloads as queen.messages redacts them.
 -- Result: {"jobs", "next", "searched"}.
---         - jobs: each has the keys of queen.job_json, and arguments, the first 500 characters of the payload.
+--         - jobs: each has the keys of queen.job_json, and the first 500 characters of its payload (arguments) and,
+--           while it runs, of its progress.
 --         - next: null if the search has reached its end.
 --         - searched: how many jobs the call has read.
 -- Errors: 22023 (invalid filter, after, max_rows or max_ms); 22007 (invalid time); QN001 (invalid name); QN011 (damaged
@@ -3787,6 +4036,36 @@ COMMENT ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, tim
 Example: SELECT m.* FROM queen.search_messages(''$.id == 1'', ''orders'') s, queen.messages_at(s.partition_ids, s.offsets) m;';
 REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) FROM PUBLIC;
 
+-- functions/inspect/stalls.sql
+
+-- Lists the groups, schedules and flows in which work is open and due, but nothing has ended for 30 minutes.
+--
+-- A job that has reported progress in that time, a paused group, a retry after a failure and a job for later are no stall. Neither is
+-- a backlog, which queen.status reports as behind. A schedule is stalled if it skips its times for such a job.
+--
+-- The call looks at up to 200 partitions of a group, 20 flows, and 200 members of each. Only housekeeping notices that other jobs of a
+-- group end, and that jobs are given back, or deferred in an ordered partition.
+--
+-- Arguments:
+--   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
+-- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
+--         cause is running, deferred (workers keep putting it off), or unread (no such group reads it).
+-- Errors: None.
+-- Example: SELECT what, queue, cause, since FROM queen.stalls();
+-- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).
+-- Locks: None.
+CREATE FUNCTION queen.stalls(
+    of_queues text[] DEFAULT NULL
+)
+    RETURNS TABLE (what text, queue text, consumer_group text, cause text, since timestamptz, name text, flow_id uuid, message_id uuid)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_stalls';
+
+COMMENT ON FUNCTION queen.stalls(text[]) IS
+'Lists the groups, schedules and flows in which work is open and due, but nothing has ended for 30 minutes.
+Example: SELECT what, queue, cause, since FROM queen.stalls();';
+REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
+
 -- functions/inspect/status.sql
 
 -- Returns current problems (failing jobs, dead letters, groups that are paused or behind), and how far each group is.
@@ -3820,6 +4099,7 @@ REVOKE ALL ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, 
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
+-- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
 -- - discard_approval: a request to discard dead letters that another person than `by` must approve; also requestId and
@@ -4057,11 +4337,28 @@ BEGIN
                           WHERE (n.tenant, n.queue, n.name, n.message_id) = (me, s.queue, s.name, s.failed_message_id) LIMIT 1) r
           ORDER BY r.run_at DESC LIMIT 10)
          UNION ALL
+        (SELECT warning, n.open, 2, s.since, json_build_object(
+                    'kind', 'stalled', 'what', s.what, 'cause', s.cause, 'queue', s.queue, 'group', s.consumer_group, 'count', n.open,
+                    'since', s.since, 'name', s.name, 'flowId', s.flow_id, 'messageId', s.message_id,
+                    'text', CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
+                                        WHEN 'schedule' THEN format('Schedule %s skips its times, because its last run does not end. ', s.name)
+                                        ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
+                         || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
+                                         WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
+                                         ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
+                                              || ' its jobs in queue ' || s.queue || '.' END)
+           FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g WHERE g.behind > 1800 AND g.gid IS NOT NULL)) s
+          CROSS JOIN LATERAL (
+                SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))
+                                   WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
+                                   ELSE 1 END OFFSET 0) n(open)
+          ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
+         UNION ALL
         (SELECT warning, count(*), 7, min(f.created_at), json_build_object(
                     'kind', 'unsealed_flow', 'queue', f.queue, 'count', count(*), 'since', min(f.created_at),
                     'flowId', (array_agg(f.flow_id ORDER BY f.created_at, f.flow_id))[1],
                     'name', (array_agg(f.name ORDER BY f.created_at, f.flow_id))[1],
-                    'text', 'The last job of a flow starts only after queen.seal_flow. To give a flow up, pass its id to queen.cancel.')
+                    'text', 'The last job of a flow starts only after queen.seal_flow. To give a flow up, pass its id to queen.cancel_flow.')
            FROM queen.flow f
           WHERE f.tenant = me AND f.ended_at IS NULL AND f.sealed_at IS NULL AND f.cancelled_at IS NULL
             AND f.created_at < now - interval '24 hours'
@@ -4567,7 +4864,7 @@ REVOKE ALL ON FUNCTION queen.run_jobs_now(jsonb, boolean, text, boolean) FROM PU
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. It leads on as in queen.job_result.
 --   consumer_group  End the pause only for this group. NULL means all groups. A scheduled message is always for all.
 -- Result: Of several groups, the first of these that applies to one.
 --         - due: the call has made the message due. Only this result changes something.
@@ -6805,9 +7102,9 @@ BEGIN
     WITH task(n, title, names) AS (VALUES
         (0, 'Start with these', 'push push_items pop wait ack_lease nack renew_lease configure schedule cancel dlq problems'),
         (1, 'Push messages', 'push_many push_batch flush transaction timers timer cancel_timer job_state schedules schedule_runs unschedule run_schedule keep_schedule run_timers'),
-        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases declare_events has_handler has_work pop_each pop_events pop_jobs process_once report_worker'),
-        (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows'),
-        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at count_jobs list_jobs rate'),
+        (2, 'Consume messages', 'pop_matching next wait_any ack ack_batch release renew_leases declare_events has_handler has_work job_setup pop_each pop_events pop_jobs process_once refuse_job report_worker'),
+        (3, 'Results and flows', 'job_result wait_job ack_with_result set_progress open_flow push_to_flow seal_flow flow_state flows cancel_flow configure_flow flow_members'),
+        (4, 'Look at queues and messages', 'status jobs job job_counts workers queues partitions consumer_groups group_partitions partition_list depths messages message read search_messages find_messages messages_at count_jobs list_jobs rate stalls'),
         (5, 'Change queues and consumer groups', 'seek seek_preview pause_group resume_group set_subscription cancel_jobs configure_group declare_jobs drop_consumer_group drop_queue erase keep_rate run_jobs_now run_now'),
         (6, 'Handle dead letters', 'dlq_list dlq_count dlq_failures dlq_note dlq_stats dlq_depth dlq_classes dlq_partitions dlq_move_v1 dlq_repair dlq_discard dlq_request_discard discard_requests dlq_approve_discard dlq_reject_discard dlq_delete dlq_delete_row dlq_purge dlq_events actor_names actor dlq_ancestry dlq_export'),
         (7, 'Replay many dead letters', 'dlq_plan dlq_effect dlq_approve dlq_run dlq_widen dlq_plan_status dlq_plan_records replay_plans dlq_pause_plan dlq_resume_plan dlq_cancel_plan dlq_plan_for dlq_plan_repair dlq_send_repair run_replays'),
@@ -8372,6 +8669,25 @@ COMMENT ON FUNCTION queen.begin_background_work() IS
 Example: SELECT queen.begin_background_work();';
 REVOKE ALL ON FUNCTION queen.begin_background_work() FROM PUBLIC;
 
+-- functions/internal/cancel_after.sql
+
+-- Part of a router's logins: cancels the running statement after a time. Returns whether the time of the last call has run out.
+--
+-- Arguments:
+--   seconds  0 only ends the last call's timer.
+-- Example: SELECT queen.cancel_after(0);
+-- Tables: None.
+-- Locks: None.
+CREATE FUNCTION queen.cancel_after(seconds int)
+    RETURNS boolean
+    LANGUAGE c VOLATILE PARALLEL UNSAFE
+    AS 'MODULE_PATHNAME', 'queen_cancel_after';
+
+COMMENT ON FUNCTION queen.cancel_after(int) IS
+'Part of a router''s logins: cancels the running statement after a time. Returns whether the time of the last call has run out.
+Example: SELECT queen.cancel_after(0);';
+REVOKE ALL ON FUNCTION queen.cancel_after(int) FROM PUBLIC;
+
 -- functions/internal/check_note.sql
 
 -- Part of other functions: refuses a note, reason or filter that is too long for the audit log.
@@ -8850,7 +9166,7 @@ BEGIN
                        ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
                        ('{0,2,0}', '{compatible_release, first_wait, version_history}'),
                        ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'),
-                       ('{0,4,0}', '{early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
+                       ('{0,4,0}', '{kept_outcome, flow_member, job_alias, early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d
@@ -9097,6 +9413,12 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.group_replay FOR EACH STATEME
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.event_type FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.early_loss FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.job_alias FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.flow_member FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.kept_outcome FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
@@ -9753,6 +10075,27 @@ COMMENT ON FUNCTION queen.replay_other_groups(uuid, jsonb, text) IS
 Example: SELECT queen.replay_other_groups(tenant, sources, to_queue) FROM queen.replay_plan;';
 REVOKE ALL ON FUNCTION queen.replay_other_groups(uuid, jsonb, text) FROM PUBLIC;
 
+-- functions/internal/resolve_job.sql
+
+-- Part of job: returns the first stored or scheduled message to which the id of a job leads.
+--
+-- Arguments:
+--   queue       Queue name.
+--   message_id  The message_id that queen.push returned.
+-- Result: One row, or none.
+-- Example: SELECT * FROM queen.resolve_job('orders', gen_random_uuid());
+-- Tables: Those of job_state.
+-- Locks: None.
+CREATE FUNCTION queen.resolve_job(queue text, message_id uuid)
+    RETURNS TABLE (in_queue text, as_message uuid)
+    LANGUAGE c STABLE PARALLEL UNSAFE COST 1000 ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_resolve_job';
+
+COMMENT ON FUNCTION queen.resolve_job(text, uuid) IS
+'Part of job: returns the first stored or scheduled message to which the id of a job leads.
+Example: SELECT * FROM queen.resolve_job(''orders'', gen_random_uuid());';
+REVOKE ALL ON FUNCTION queen.resolve_job(text, uuid) FROM PUBLIC;
+
 -- functions/internal/run_state.sql
 
 -- Part of the views of schedules: returns state and outcome of a run, for all groups that read it.
@@ -9984,6 +10327,9 @@ SELECT 'planned repairs', p.tenant, p.queue, p.repair_payload, coalesce(p.repair
  UNION ALL
 SELECT 'last jobs of flows', f.tenant, f.queue, convert_to(f.payload, 'UTF8'), f.is_encrypted
   FROM queen.flow f WHERE f.payload IS NOT NULL
+ UNION ALL
+SELECT 'results', k.tenant, k.queue, convert_to(k.value, 'UTF8'), k.is_encrypted
+  FROM queen.kept_outcome k WHERE k.value IS NOT NULL
  UNION ALL
 SELECT CASE WHEN v.is_result THEN 'results' ELSE 'progress reports' END, q.tenant, q.name, convert_to(v.value, 'UTF8'), v.is_encrypted
   FROM queen.job_value v JOIN queen.subscription s USING (gid) JOIN queen.queue q USING (qid) WHERE v.value IS NOT NULL;
@@ -10591,7 +10937,11 @@ SELECT f.flow_id,
        f.settled,
        f.created_at,
        f.sealed_at,
-       f.ended_at
+       f.ended_at,
+       f.consumer_group,
+       f.keeps_members,
+       f.stops_on_failure,
+       f.stops_on_failure AND f.ended_at IS NULL AND f.cancelled_at IS NULL AND f.dead + f.expired > 0 AS is_stopped
   FROM queen.flow f
   LEFT JOIN LATERAL (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = f.flow_id AND f.ended_at IS NULL) m(unfinished) ON true
  WHERE f.tenant = (SELECT queen.current_tenant());
@@ -10604,7 +10954,7 @@ COMMENT ON COLUMN queen.flows.state IS 'open, sealed, finished (the last job is 
 COMMENT ON COLUMN queen.flows.total IS 'Number of members.';
 COMMENT ON COLUMN queen.flows.unfinished IS 'Members that have not ended, or are not counted yet.';
 COMMENT ON COLUMN queen.flows.completed IS 'Members that a consumer has completed.';
-COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time, even if they were replayed later.';
+COMMENT ON COLUMN queen.flows.dead IS 'Members that have failed for the last time. Only with keeps_members does a replay change that.';
 COMMENT ON COLUMN queen.flows.cancelled IS 'Members that were cancelled, replaced by their timer_key, or dropped with their queue.';
 COMMENT ON COLUMN queen.flows.skipped IS 'Members that their group was moved past, or began behind.';
 COMMENT ON COLUMN queen.flows.expired IS 'Members whose deadline has passed, or that retention has deleted first.';
@@ -10612,6 +10962,10 @@ COMMENT ON COLUMN queen.flows.settled IS 'Members that have ended in a way that 
 COMMENT ON COLUMN queen.flows.created_at IS 'When the flow was opened.';
 COMMENT ON COLUMN queen.flows.sealed_at IS 'When it was sealed or cancelled.';
 COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted after that.';
+COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
+COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
+COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member.';
 
 CREATE VIEW queen.workers WITH (security_barrier) AS
 SELECT DISTINCT ON (w.name, w.consumer_group)
@@ -10735,6 +11089,7 @@ GRANT EXECUTE ON FUNCTION queen.ack_lease(uuid) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.declare_events(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.has_handler(text, text, text, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.has_work(text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.job_setup(text, text, jsonb) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.nack(uuid, text, text, text, text, interval, text, text) TO queen_consumer;
 GRANT EXECUTE ON PROCEDURE queen.next(text, text, uuid, json, bigint, int, int, int, int) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop(text, text, int, text, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
@@ -10743,6 +11098,7 @@ GRANT EXECUTE ON FUNCTION queen.pop_events(text, text, text, int, int) TO queen_
 GRANT EXECUTE ON FUNCTION queen.pop_jobs(text, text, int, int, boolean, text) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.pop_matching(text, text, text, int, int, int, boolean, text, text, boolean, boolean) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.process_once(text, uuid, text) TO queen_consumer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.refuse_job(uuid, text, text, text, interval) TO queen_consumer;
 GRANT EXECUTE ON FUNCTION queen.release(uuid) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_lease(uuid, int) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.renew_leases(uuid[], int) TO queen_consumer;
@@ -10750,6 +11106,9 @@ GRANT EXECUTE ON FUNCTION queen.report_worker(text, text, text[], jsonb) TO quee
 GRANT EXECUTE ON PROCEDURE queen.wait(text, text, int, boolean) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON PROCEDURE queen.wait_any(text[], text, int, text[]) TO queen_consumer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.ack_with_result(uuid, text, text) TO queen_consumer;
+GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.configure_flow(uuid, boolean, boolean) TO queen_producer;
+GRANT EXECUTE ON FUNCTION queen.flow_members(uuid, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.flow_state(uuid) TO queen_producer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.job_result(text, uuid, text, boolean) TO queen_producer, queen_consumer, queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.open_flow(text, jsonb, text, jsonb, text, uuid, text) TO queen_producer;
@@ -10772,6 +11131,7 @@ GRANT EXECUTE ON FUNCTION queen.problems() TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.rate(text, timestamptz, interval, timestamptz) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.read(uuid, bigint, int) TO queen_viewer;
 GRANT EXECUTE ON FUNCTION queen.search_messages(jsonpath, text, text, timestamptz, timestamptz, text, text, int, int, boolean) TO queen_viewer, queen_sidecar;
+GRANT EXECUTE ON FUNCTION queen.stalls(text[]) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.status(int) TO queen_viewer, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.cancel_jobs(jsonb, boolean, text, boolean) TO queen_operator, queen_sidecar;
 GRANT EXECUTE ON FUNCTION queen.configure(text, jsonb, text) TO queen_admin, queen_sidecar;

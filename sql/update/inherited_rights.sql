@@ -35,6 +35,11 @@ FOR item IN SELECT h.since, 'queen.' || h.heir AS heir, 'queen.' || h.source AS 
     ('0.3.0', 'list_jobs',        'jobs'),
     ('0.3.0', 'count_jobs',       'jobs'),
     ('0.3.0', 'dlq_classes',      'dlq_depth'),
+    ('0.4.0', 'stalls',           'dlq_stats'),
+    ('0.4.0', 'refuse_job',       'pop'),
+    ('0.4.0', 'refuse_job',       'pop_each'),
+    ('0.4.0', 'job_setup',        'pop'),
+    ('0.4.0', 'job_setup',        'pop_each'),
     ('0.4.0', 'pop_jobs',         'pop'),
     ('0.4.0', 'pop_jobs',         'pop_each')) h(since, heir, source)
 LOOP

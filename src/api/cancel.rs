@@ -1,6 +1,7 @@
 //! The SQL function that cancels single messages.
 
 use crate::api::arguments;
+use crate::broker::outcomes::job_id::Job;
 use crate::broker::settle::cancel;
 use crate::error::Result;
 use crate::pg::datum::Value;
@@ -22,6 +23,7 @@ arguments! {
 pub fn cancel(call: &Call, args: CancelArguments<'_>) -> Result<Datum> {
     let group = arguments::group(args.consumer_group)?;
     names::check_queue(args.queue)?;
-    let result = cancel::cancel(&Tables::default(), settings::tenant()?, args.queue, args.message_id, group)?;
+    let result =
+        cancel::cancel(&Tables::default(), &Job::new(settings::tenant()?, args.queue, args.message_id, Some(group)))?;
     Ok(call.value(Value::Text(result.as_str())))
 }

@@ -1,6 +1,7 @@
-//! SQL functions that open and seal flows. Their members are pushed in [`super::push`].
+//! SQL functions that open, seal, list and cancel flows. Their members are pushed in [`super::push`].
 
 use crate::api::push::{null_payload, report_missing_workers};
+use crate::broker::flows::{cancel, members};
 use crate::broker::produce::flows;
 use crate::broker::produce::push::checked;
 use crate::error::{ErrorKind, Result, error};
@@ -9,12 +10,13 @@ use crate::pg::function_arguments::{Jsonb, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
-use crate::tables::flow::Settings;
+use crate::tables::flow::{Options, Settings};
 use pgrx::pg_sys::Datum;
 use queen_core::names;
 use queen_core::names::DEFAULT_PARTITION;
 use queen_core::options::Interface;
 use queen_core::request::PushItem;
+use serde_json::json;
 
 const MAX_NAME_CHARS: usize = 255;
 
@@ -57,4 +59,55 @@ arguments! {
 
 pub fn seal_flow(call: &Call, args: SealArguments) -> Result<Datum> {
     Ok(call.value(Value::Bool(flows::seal(settings::tenant()?, args.flow_id)?)))
+}
+
+arguments! {
+    pub struct ConfigureArguments {
+        flow_id: u128,
+        keep_members: Option<bool>,
+        stop_on_failure: Option<bool>,
+    }
+}
+
+pub fn configure_flow(call: &Call, args: ConfigureArguments) -> Result<Datum> {
+    let options = Options {
+        keeps_members: args.keep_members == Some(true),
+        stops_on_failure: args.stop_on_failure == Some(true),
+    };
+    flows::configure(&Tables::default(), settings::tenant()?, args.flow_id, options)?;
+    Ok(call.value(Value::Uuid(args.flow_id)))
+}
+
+arguments! {
+    pub struct MemberArguments {
+        flow_id: u128,
+        redacted: Option<bool>,
+    }
+}
+
+pub fn flow_members(call: &Call, args: MemberArguments) -> Result<Datum> {
+    let (flow, mut rows) = (members::find_flow(settings::tenant()?, args.flow_id)?, call.rows());
+    members::each(&flow, args.redacted == Some(true), |member, report| {
+        rows.put(&[
+            Value::Uuid(member.member_id),
+            Value::Text(&member.queue),
+            Value::Text(report.stage.as_str()),
+            Value::opt_text(report.outcome().map(|outcome| outcome.as_str())),
+            report.result.as_deref().map_or(Value::Null, Value::Jsonb),
+            Value::opt_text(report.result.as_deref()),
+            Value::opt_text(report.result_error.as_deref()),
+            Value::opt_text(report.error.as_deref()),
+        ]);
+    })?;
+    rows.done()
+}
+
+pub fn cancel_flow(call: &Call, args: SealArguments) -> Result<Datum> {
+    let tenant = settings::tenant()?;
+    let tally = cancel::cancel(tenant, &members::find_flow(tenant, args.flow_id)?)?;
+    let left = json!(tally.left);
+    if !tally.left.is_empty() {
+        pgrx::warning!("some jobs of the flow are not cancelled: {left}");
+    }
+    Ok(call.value(Value::Jsonb(&json!({"cancelled": tally.changed, "left": left}).to_string())))
 }

@@ -67,7 +67,7 @@ fn job_json(job: &Job, workers: &HashMap<u128, String>) -> serde_json::Value {
         "runningSince": running.and_then(|span| span.running_since()).map(iso),
         "leaseExpiresAt": running.map(|span| iso(span.delivery.due_at)),
         "worker": running.and_then(|span| workers.get(&span.delivery.lease?)),
-        "ordered": job.is_ordered, "arguments": job.arguments,
+        "ordered": job.is_ordered, "arguments": job.arguments, "progress": job.progress,
     })
 }
 

@@ -2,6 +2,7 @@
 
 use crate::api::arguments;
 use crate::broker::inspect::job_state;
+use crate::broker::outcomes::job_id::Job;
 use crate::error::Result;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
@@ -23,6 +24,6 @@ pub fn job_state(call: &Call, args: JobStateArguments<'_>) -> Result<Datum> {
     let group = arguments::group(args.consumer_group)?;
     names::check_queue(args.queue)?;
     let Some(message_id) = args.message_id else { return Ok(call.value(Value::Null)) };
-    let state = job_state::of(&Tables::default(), settings::tenant()?, args.queue, message_id, group)?;
+    let state = job_state::of(&Tables::default(), &Job::new(settings::tenant()?, args.queue, message_id, Some(group)))?;
     Ok(call.value(Value::Text(state.as_str())))
 }

@@ -1,6 +1,7 @@
 //! The SQL functions for operators of jobs.
 
 use crate::broker::inspect::received::{Page, Received};
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::settle::run_now;
 use crate::broker::storage::find_message;
 use crate::error::Result;
@@ -10,6 +11,7 @@ use crate::pg::function_arguments::arguments;
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::timer;
 use crate::tables::{partition, queue};
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::job_filter::LiveState;
@@ -44,6 +46,21 @@ pub fn locate_message(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
         && let Some((partition, offset)) = find_message::in_queue(&tables, queue.qid, args.message_id)?
     {
         rows.put(&[Value::Uuid(partition.id), Value::Int8(offset)]);
+    }
+    rows.done()
+}
+
+pub fn resolve_job(call: &Call, args: LocateArguments<'_>) -> Result<Datum> {
+    let (tables, tenant, mut rows) = (Tables::default(), settings::tenant()?, call.rows());
+    let if_present = |job: &Job| {
+        let stored = queue::find(&tables, tenant, &job.queue)?
+            .map(|queue| find_message::in_queue(&tables, queue.qid, job.message_id));
+        Ok((stored.transpose()?.flatten().is_some() || timer::has_message(tenant, &job.queue, job.message_id))
+            .then(|| job.clone()))
+    };
+    let asked = Job::new(tenant, args.queue, args.message_id, None);
+    if let Some(job) = job_id::resolve(&tables, &asked, Replacements::Follow, if_present, Option::is_none)? {
+        rows.put(&[Value::Text(&job.queue), Value::Uuid(job.message_id)]);
     }
     rows.done()
 }

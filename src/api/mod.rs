@@ -37,6 +37,7 @@ pub mod push_counts;
 pub mod queue;
 pub mod replay_plan;
 pub mod search;
+pub mod stalls;
 pub mod timer;
 pub mod times;
 pub mod trace;

@@ -3,6 +3,7 @@
 use crate::api::push::null_payload;
 use crate::api::wait::end_after;
 use crate::broker::inspect::job_outcome::{self, Question, Stage};
+use crate::broker::outcomes::job_id::Job;
 use crate::broker::outcomes::judge::{Judge, Place};
 use crate::broker::outcomes::watch::Fate;
 use crate::broker::outcomes::{results, schedule_runs};
@@ -23,11 +24,10 @@ use queen_core::jobs::outcome::next_look;
 use queen_core::names;
 use std::time::Duration;
 
-fn question(queue: &str, message_id: u128, group: Option<&str>) -> Result<Question> {
+fn job(queue: &str, message_id: u128, group: Option<&str>) -> Result<Job> {
     names::check_queue(queue)?;
     group.map(names::check_group).transpose()?;
-    let (queue, group) = (queue.to_owned(), group.map(str::to_owned));
-    Ok(Question { tenant: settings::tenant()?, queue, message_id, group, is_redacted: false })
+    Ok(Job::new(settings::tenant()?, queue, message_id, group))
 }
 
 arguments! {
@@ -41,8 +41,8 @@ arguments! {
 
 pub fn job_result(call: &Call, args: JobResultArguments<'_>) -> Result<Datum> {
     let is_redacted = args.redacted.unwrap_or(false);
-    let question = Question { is_redacted, ..question(args.queue, args.message_id, args.consumer_group)? };
-    let job = job_outcome::of(&Tables::default(), &question)?;
+    let asked = job(args.queue, args.message_id, args.consumer_group)?;
+    let job = job_outcome::of(&Tables::default(), &asked, Question { is_redacted, ..Question::OF_PRODUCER })?;
     let ending = if let Stage::Ended(ending) = &job.stage { Some(ending) } else { None };
     Ok(call.row(&[
         Value::Text(job.stage.as_str()),
@@ -77,12 +77,14 @@ pub fn wait_job(call: &Call, args: WaitJobArguments<'_>) -> Result<Datum> {
         "queen.wait_job",
         "Commit the push first, then call queen.wait_job as a statement of its own.",
     )?;
-    let question = question(args.queue, args.message_id, args.consumer_group)?;
+    let asked = job(args.queue, args.message_id, args.consumer_group)?;
     let (began, end) = (clock::steady(), end_after(args.timeout_ms)?);
     let stage = procedure::with_commits(|commits| -> Result<Stage> {
         loop {
             let memory = TemporaryContext::new();
-            let stage = commits.with_snapshot(|| memory.run(|| job_outcome::of(&Tables::default(), &question)))?.stage;
+            let stage = commits
+                .with_snapshot(|| memory.run(|| job_outcome::of(&Tables::default(), &asked, Question::OF_PRODUCER)))?
+                .stage;
             drop(memory);
             let now = clock::steady();
             if matches!(stage, Stage::Ended(_) | Stage::Unknown) || now >= end {

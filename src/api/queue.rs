@@ -3,7 +3,7 @@
 use crate::broker::groups::options as group_options;
 use crate::broker::housekeeping::erase::{self, Run};
 use crate::broker::queues::configure::{Governance, configure as configure_queue};
-use crate::broker::queues::declare_jobs::declare;
+use crate::broker::queues::declare_jobs::{declare, describe};
 use crate::broker::queues::drop::drop_queue as drop_queue_by_name;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::datum::Value;
@@ -127,6 +127,15 @@ pub fn declare_jobs(call: &Call, args: DeclareJobsArguments<'_>) -> Result<Datum
     let wanted = Settings::parse(args.settings.map_or("{}", |given| given.0))?;
     let answer = declare(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?;
     Ok(call.value(Value::Jsonb(&serde_json::to_string(&answer).unwrap_or_default())))
+}
+
+pub fn job_setup(call: &Call, args: DeclareJobsArguments<'_>) -> Result<Datum> {
+    names::check_queue(args.queue)?;
+    let group = crate::api::arguments::group(args.consumer_group)?;
+    let wanted = Settings::parse(args.settings.map_or("{}", |given| given.0))?;
+    Ok(call.value(Value::Jsonb(
+        &describe(&Tables::default(), settings::tenant()?, args.queue, group, &wanted)?.to_string(),
+    )))
 }
 
 arguments! {

@@ -13,6 +13,7 @@ use crate::pg::function_call::Call;
 use crate::pg::json_path::{JsonCondition, JsonPath};
 use crate::pg::table::Tables;
 use crate::settings;
+use crate::tables::job_alias;
 use crate::tables::{partition, queue};
 use pgrx::pg_sys::Datum;
 use queen_core::input;
@@ -111,6 +112,12 @@ pub fn find_messages(call: &Call, args: FindArguments<'_>) -> Result<Datum> {
     let meant = input::id::read(args.id).map_or_else(|_| input::text::trim(args.id).to_owned(), |id| id.to_string());
     let mut spellings = vec![args.id, input::text::trim(args.id), &meant];
     spellings.dedup();
+    let successor = |&id: &u128| job_alias::find(&tables, tenant, id).map(|alias| alias.leads_to);
+    let stored_as = std::iter::successors(queen_core::id::parse_canonical(&meant), successor)
+        .skip(1)
+        .last()
+        .map(queen_core::id::format);
+    spellings.extend(stored_as.as_deref());
     let (mut found, mut is_complete) = (Vec::new(), true);
     'queues: for queue in queues {
         for partition in partition::all(&tables, queue.qid) {

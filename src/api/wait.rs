@@ -3,6 +3,7 @@
 use crate::api::arguments;
 use crate::broker::consume::wait::Wait;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::cancel_timer;
 use crate::pg::datum::Value;
 use crate::pg::function_arguments::arguments;
 use crate::pg::function_call::Call;
@@ -76,4 +77,14 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
 /// Returns the [steady](clock::steady) time at which a wait ends.
 pub(super) fn end_after(timeout_ms: Option<i32>) -> Result<i64> {
     Ok(clock::steady() + i64::from(arguments::not_negative(timeout_ms, "timeout_ms", 30_000)?) * 1000)
+}
+
+arguments! {
+    pub struct CancelAfterArguments {
+        seconds: i32,
+    }
+}
+
+pub fn cancel_after(call: &Call, args: CancelAfterArguments) -> Result<Datum> {
+    Ok(call.value(Value::Bool(cancel_timer::set(args.seconds))))
 }

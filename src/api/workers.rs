@@ -2,12 +2,15 @@
 
 use crate::api::arguments;
 use crate::api::cron::read_schedule;
+use crate::broker::flows::counting;
 use crate::broker::inspect::depth;
-use crate::broker::workers::{self, Kept};
+use crate::broker::settle::lease;
+use crate::broker::settle::refusal::{self, Refusal};
+use crate::broker::workers;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::clock;
 use crate::pg::datum::Value;
-use crate::pg::function_arguments::{Jsonb, arguments, null_argument};
+use crate::pg::function_arguments::{Interval, Jsonb, arguments, null_argument};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
 use crate::settings;
@@ -15,8 +18,6 @@ use crate::tables::worker_claim::Key;
 use crate::tables::{queue, subscription, timer, worker_report};
 use pgrx::IntoDatum;
 use pgrx::pg_sys::Datum;
-use queen_core::events::ALL_TYPES;
-use queen_core::jobs::claims;
 use queen_core::jobs::worker_report::{Details, MAX_QUEUES};
 use queen_core::names;
 
@@ -59,15 +60,28 @@ arguments! {
 pub fn has_handler(call: &Call, args: HandlerArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let group = arguments::group(args.consumer_group)?;
-    let (tables, tenant) = (Tables::default(), settings::tenant()?);
-    let own_reports = args.worker.and_then(|name| worker_report::times(&tables, tenant, name, group));
-    let able = worker_report::able(&tables, tenant, claims::heard_since(own_reports, clock::now()));
-    let is_known = able.iter().any(|worker| {
-        Some(&*worker.name) != args.worker
-            && worker.reads(args.queue, group)
-            && (worker.job_types.contains(args.job_type) || worker.job_types.contains(ALL_TYPES))
-    });
+    let is_known =
+        refusal::has_handler(&Tables::default(), settings::tenant()?, args.queue, group, args.job_type, args.worker);
     Ok(call.value(Value::Bool(is_known)))
+}
+
+arguments! {
+    pub struct RefuseArguments<'a> {
+        lease_id: u128,
+        transaction_id: &'a str,
+        worker: Option<&'a str>,
+        job_type: Option<&'a str>,
+        wait: Option<Interval>,
+    }
+}
+
+pub fn refuse_job(call: &Call, args: RefuseArguments<'_>) -> Result<Datum> {
+    let (tables, now) = (Tables::default(), clock::now());
+    let wait = args.wait.map(|wait| wait.after(now).saturating_sub(now).max(0));
+    let refusal = Refusal { lease: args.lease_id, worker: args.worker, job_type: args.job_type, wait };
+    let leased = lease::find_message(&tables, settings::tenant()?, args.lease_id, args.transaction_id)?;
+    let pause = leased.map_or(Some(0), |(rows, offset)| refusal.judge(&rows.consumer(&tables), offset));
+    Ok(call.value(pause.map_or(Value::Null, seconds)))
 }
 
 arguments! {
@@ -80,15 +94,21 @@ arguments! {
 pub fn has_work(call: &Call, args: WorkArguments<'_>) -> Result<Datum> {
     names::check_queue(args.queue)?;
     let (tables, tenant, name) = (Tables::default(), settings::tenant()?, arguments::group(args.consumer_group)?);
-    // Timers come first, so that one that is stored meanwhile is found in the queue.
-    let has_due_timer = settings::fire_timers() && timer::has_due(tenant, args.queue, clock::now());
-    let queue = queue::find(&tables, tenant, args.queue)?;
-    let has_work = match queue.and_then(|queue| Some((subscription::find(&tables, queue.qid, name)?, queue))) {
-        Some((group, queue)) => {
-            !group.paused && (has_due_timer || depth::of_group(&tables, &queue, &group)?.total_lag > 0)
-        }
-        None => has_due_timer,
+    let find = || -> Result<_> {
+        Ok(queue::find(&tables, tenant, args.queue)?
+            .and_then(|queue| Some((subscription::find(&tables, queue.qid, name)?, queue))))
     };
+    let has_messages = || -> Result<bool> {
+        // Timers come first, so that one that is stored meanwhile is found in the queue.
+        Ok((settings::fire_timers() && timer::has_due(tenant, args.queue, clock::now()))
+            || match find()? {
+                Some((group, queue)) => depth::of_group(&tables, &queue, &group)?.total_lag > 0,
+                None => false,
+            })
+    };
+    // Flows come last, so that a member that ends meanwhile is not missed. They are read as the statement's snapshot has them.
+    let has_work = !find()?.is_some_and(|(group, _)| group.paused)
+        && (has_messages()? || (settings::fire_timers() && counting::is_last_job_near(&tables, tenant, args.queue)));
     Ok(call.value(Value::Bool(has_work)))
 }
 
@@ -98,8 +118,8 @@ fn key<'a>(worker: &'a str, queue: &'a str, schedule: Option<&'a str>) -> Result
     Ok(Key { tenant: settings::tenant()?, queue, schedule, worker })
 }
 
-fn again_in(kept: &Kept) -> Value<'static> {
-    (kept.again_in as f64 / 1e6).into_datum().map_or(Value::Null, Value::Raw)
+fn seconds(micros: i64) -> Value<'static> {
+    (micros as f64 / 1e6).into_datum().map_or(Value::Null, Value::Raw)
 }
 
 arguments! {
@@ -125,7 +145,7 @@ pub fn keep_schedule(call: &Call, args: KeepScheduleArguments<'_>) -> Result<Dat
     let (kept, next_run_at) =
         workers::keep_schedule(&tables, key(worker, queue, Some(name))?, is_start, &push, &times)?;
     let mut rows = call.rows();
-    rows.put(&[Value::Text(kept.status.as_str()), Value::Time(next_run_at), again_in(&kept)]);
+    rows.put(&[Value::Text(kept.status.as_str()), Value::Time(next_run_at), seconds(kept.again_in)]);
     rows.done()
 }
 
@@ -143,6 +163,6 @@ pub fn keep_rate(call: &Call, args: KeepRateArguments<'_>) -> Result<Datum> {
     let key = key(args.worker, args.queue, None)?;
     let kept = workers::keep_rate(&Tables::default(), key, args.is_start, args.rate_limit, args.period_seconds)?;
     let mut rows = call.rows();
-    rows.put(&[Value::Text(kept.status.as_str()), again_in(&kept)]);
+    rows.put(&[Value::Text(kept.status.as_str()), seconds(kept.again_in)]);
     rows.done()
 }

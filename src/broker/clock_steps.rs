@@ -13,7 +13,8 @@ use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
-    first_poll, flow, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription, timer,
+    first_poll, flow_turn, hold, job_value, maintenance_progress, partition, replay_plan, stored_time, subscription,
+    timer,
 };
 use queen_core::id;
 
@@ -53,7 +54,7 @@ fn adapt_to(tables: &Tables, step: i64, now: i64) {
     }
     if step < 0 {
         first_poll::date_back(step, now);
-        flow::make_due(now);
+        flow_turn::make_due(now);
         job_value::date_back(now);
         timer::make_late_ones_due(now);
         replay_plan::restart_paces(now);

@@ -1,7 +1,7 @@
 //! The work that is due at a time: flows are counted, and timers fire.
 
 use crate::broker::clock_steps;
-use crate::broker::outcomes::flow_counting;
+use crate::broker::flows::counting;
 use crate::broker::produce::timer;
 use crate::pg::clock;
 use crate::settings;
@@ -15,6 +15,6 @@ pub fn run(tenant: Option<u128>) -> Duration {
         return Duration::ZERO;
     }
     // Flows come first, because their last jobs become timers, and because timers lock partitions until the commit.
-    let flows = settings::fire_timers().then(|| flow_counting::take_turn(tenant)).flatten();
+    let flows = settings::fire_timers().then(|| counting::take_turn(tenant)).flatten();
     timer::fire(tenant).min(flows.unwrap_or(Duration::MAX))
 }

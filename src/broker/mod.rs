@@ -5,6 +5,7 @@ pub mod clock_steps;
 pub mod consume;
 pub mod dead_letters;
 pub mod due_work;
+pub mod flows;
 pub mod groups;
 pub mod housekeeping;
 pub mod inspect;

@@ -130,6 +130,8 @@ pub fn first_row_now<const N: usize>(task: &str, statement: &str, args: &[&str])
     // SAFETY: the three arrays have one element for each argument, and the texts are copied before SPI frees them. The
     // snapshot is popped below, or by PostgreSQL after an error.
     read_as_owner(|_| unsafe {
+        // These are lookups by a key, and the statistics may still say that the table is empty.
+        set_for_call(c"enable_seqscan", c"off");
         let mut types = vec![pg_sys::TEXTOID; args.len()];
         let mut values: Vec<_> = args.iter().filter_map(|&text| text.into_datum()).collect();
         pg_sys::PushActiveSnapshot(pg_sys::GetLatestSnapshot());
@@ -166,6 +168,19 @@ pub struct Prepared {
 impl Prepared {
     pub const fn new(statement: &'static str) -> Prepared {
         Prepared { statement, plan: OnceCell::new() }
+    }
+
+    /// Like [`Self::query`], and takes the order from an index, whatever the statistics say.
+    pub fn query_by_index<T>(
+        &self,
+        task: &str,
+        args: &[DatumWithOid<'_>],
+        read: impl FnMut(&SpiHeapTupleData<'_>) -> Result<T>,
+    ) -> Vec<T> {
+        as_owner(|_| {
+            set_for_call(c"enable_sort", c"off");
+            self.query(task, args, read)
+        })
     }
 
     /// Runs the prepared statement as the extension's owner, and returns its rows, like the function [`query`].

@@ -372,9 +372,14 @@ impl Drop for Page {
 }
 
 /// Gives one call of a SQL function access to the broker's tables, and opens each table on first use.
-#[derive(Default)]
 pub struct Tables {
-    slots: [OnceCell<RefCell<Table>>; 29],
+    slots: [OnceCell<RefCell<Table>>; 34],
+}
+
+impl Default for Tables {
+    fn default() -> Self {
+        Self { slots: std::array::from_fn(|_| OnceCell::new()) }
+    }
 }
 
 macro_rules! tables {
@@ -448,5 +453,10 @@ impl Tables {
         26 missed_count;
         27 group_replay;
         28 event_type;
+        29 job_alias;
+        30 flow_member;
+        31 kept_outcome;
+        32 flow_wait;
+        33 refused_job;
     }
 }

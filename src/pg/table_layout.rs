@@ -24,7 +24,7 @@ const fn layout(name: &'static CStr, types: &'static [Oid], indexes: &'static [&
     Layout { name, types, indexes, oids: [const { AtomicU32::new(0) }; 6] }
 }
 
-pub static LAYOUTS: [Layout; 29] = [
+pub static LAYOUTS: [Layout; 34] = [
     layout(c"queue", &[INT8, UUID, TEXT, TIME, TEXT], &[c"queue_tenant_name_key", c"queue_pkey"]),
     layout(
         c"partition",
@@ -63,6 +63,7 @@ pub static LAYOUTS: [Layout; 29] = [
             c"dead_letter_record_pkey",
             c"dead_letter_record_failed_at_idx",
             c"dead_letter_record_kind_idx",
+            c"dead_letter_record_message_id_idx",
         ],
     ),
     layout(c"dlq_tally_filed", &[UUID, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, UUID, TIME, INT8, INT8, INT8, INT8], &[]),
@@ -96,6 +97,23 @@ pub static LAYOUTS: [Layout; 29] = [
     layout(c"missed_count", &[INT8, TEXT, TIME, INT8], &[c"missed_count_gid_idx"]),
     layout(c"group_replay", &[INT8, INT8, INT8, TEXT], &[c"group_replay_idx"]),
     layout(c"event_type", &[INT8, TEXT], &[c"event_type_gid_idx"]),
+    layout(
+        c"job_alias",
+        &[UUID, UUID, UUID, TIME, INT8, INT8, TEXT],
+        &[c"job_alias_id_idx", c"job_alias_series_idx", c"job_alias_check_at_idx"],
+    ),
+    layout(
+        c"flow_member",
+        &[UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT],
+        &[c"flow_member_flow_idx", c"flow_member_queue_idx"],
+    ),
+    layout(
+        c"kept_outcome",
+        &[UUID, UUID, TIME, BOOL, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT, TEXT],
+        &[c"kept_outcome_idx"],
+    ),
+    layout(c"flow_wait", &[INT8, INT8, UUID, TEXT], &[c"flow_wait_idx"]),
+    layout(c"refused_job", &[INT8, INT8, INT8, TIME, TIME, UUID], &[c"refused_job_idx"]),
 ];
 
 /// Positions of the tables `queue`, `partition`, `subscription` and `compatible_release` in [`LAYOUTS`].

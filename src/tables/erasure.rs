@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::pg::spi::{self, uuid};
 use crate::tables::dead_letter::{self, Deletable};
-use crate::tables::{flow, partition};
+use crate::tables::{flow, kept_outcome, partition};
 use pgrx::datum::DatumWithOid;
 use queen_core::id::PartitionTag;
 use std::collections::BTreeSet;
@@ -78,6 +78,7 @@ impl<'a> Scope<'a> {
 
     /// Deletes the errors of failed attempts, results, progress and traces. Returns the number of traces.
     pub fn delete_notes(self) -> i64 {
+        kept_outcome::erase_results(self.tenant, self.queue, self.partition);
         for table in ["failed_attempt", "job_value"] {
             self.execute(&format!(
                 "DELETE FROM queen.{table} t USING queen.queue q JOIN queen.partition p USING (qid) \

@@ -2,8 +2,9 @@
 //! the flow conflicts with that lock.
 
 use crate::pg::spi::{self, Prepared, uuid};
+use crate::tables::flow_turn::Counting;
+use crate::tables::flow_wait;
 use queen_core::id;
-use queen_core::jobs::flow::Counts;
 use std::collections::HashSet;
 
 /// The job that a flow pushes at its end.
@@ -41,7 +42,9 @@ pub fn insert(tenant: u128, flow_id: u128, settings: Settings<'_>, job: &LastJob
 }
 
 pub struct Kept {
+    /// Whether it has ended, or was cancelled whole.
     pub has_ended: bool,
+    pub keeps_members: bool,
     pub group: Option<String>,
 }
 
@@ -49,17 +52,97 @@ pub struct Kept {
 pub fn keep(tenant: u128, flow_id: u128) -> Option<Kept> {
     thread_local! {
         static KEEP: Prepared = const { Prepared::new(
-            "SELECT ended_at IS NOT NULL, consumer_group FROM queen.flow \
+            "SELECT ended_at IS NOT NULL OR is_closed, consumer_group, keeps_members FROM queen.flow \
               WHERE flow_id = $2 AND tenant IS NOT DISTINCT FROM $1 FOR KEY SHARE",
         ) };
     }
     let values = [uuid(tenant).into(), uuid(flow_id).into()];
     KEEP.with(|keep| {
         keep.query("locking a flow", &values, |row| {
-            Ok(Kept { has_ended: row[1].value()? == Some(true), group: row[2].value()? })
+            Ok(Kept {
+                has_ended: row[1].value()? == Some(true),
+                group: row[2].value()?,
+                keeps_members: row[3].value()? == Some(true),
+            })
         })
     })
     .pop()
+}
+
+/// A flow as it is committed now.
+#[derive(Clone)]
+pub struct Found {
+    pub flow_id: u128,
+    pub queue: String,
+    pub group: Option<String>,
+    pub keeps_members: bool,
+    pub takes_members: bool,
+    pub counted: usize,
+}
+
+pub fn find(tenant: u128, flow_id: u128) -> Option<Found> {
+    let statement = "SELECT queue, consumer_group, keeps_members, ended_at IS NULL AND NOT is_closed, \
+        completed + dead + cancelled + skipped + expired + settled FROM queen.flow \
+        WHERE flow_id = $2::uuid AND tenant = $1::uuid";
+    let [queue, group, keeps, takes, counted] =
+        spi::first_row_now("reading a flow", statement, &[&id::format(tenant), &id::format(flow_id)])?;
+    Some(Found {
+        flow_id,
+        queue: queue?,
+        group,
+        keeps_members: keeps? == "t",
+        takes_members: takes? == "t",
+        counted: counted?.parse().ok()?,
+    })
+}
+
+/// Waits for the transactions that add members, and keeps others from doing so.
+fn lock(flow_id: u128) {
+    spi::execute("locking a flow", "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE", &[uuid(flow_id).into()]);
+}
+
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub keeps_members: bool,
+    pub stops_on_failure: bool,
+}
+
+/// Turns options on. Returns `false` if the flow is sealed, or has counted a member.
+pub fn turn_on(flow_id: u128, options: Options) -> bool {
+    lock(flow_id);
+    let statement = "UPDATE queen.flow SET keeps_members = keeps_members OR $2 OR $3, stops_on_failure = stops_on_failure OR $3 \
+        WHERE flow_id = $1 AND sealed_at IS NULL AND completed + dead + cancelled + skipped + expired + settled = 0";
+    spi::execute(
+        "configuring a flow",
+        statement,
+        &[uuid(flow_id).into(), options.keeps_members.into(), options.stops_on_failure.into()],
+    ) > 0
+}
+
+pub fn open_children(flow_id: u128) -> Vec<u128> {
+    let statement = "SELECT flow_id FROM queen.flow WHERE parent_id = $1 AND ended_at IS NULL ORDER BY 1";
+    spi::query("looking for flows", statement, &[uuid(flow_id).into()], |row| {
+        Ok(spi::read_id(&row[1])?.unwrap_or_default())
+    })
+}
+
+/// Refuses further members.
+pub fn close(flow_id: u128) {
+    lock(flow_id);
+    spi::execute(
+        "closing a flow",
+        "UPDATE queen.flow SET is_closed = true WHERE flow_id = $1",
+        &[uuid(flow_id).into()],
+    );
+}
+
+/// Drops the last job of a flow that this transaction counts, because a member has failed for good.
+pub fn give_up(flow: &Counting) {
+    let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
+        WHERE flow_id = $1 RETURNING queue";
+    let queue =
+        spi::query("cancelling a flow", statement, &[uuid(flow.flow_id).into()], |row| row[1].value::<String>());
+    queue.iter().flatten().for_each(|queue| flow_wait::wake_for(flow.tenant, queue, [flow.flow_id]));
 }
 
 /// Lets the next count begin at once.
@@ -93,66 +176,6 @@ pub fn not_stored_yet(ids: impl Iterator<Item = u128>) -> HashSet<u128> {
     found.unwrap_or_default().split(',').filter_map(id::parse_canonical).collect()
 }
 
-/// Returns when the next flow must be counted.
-pub fn next_check(tenant: Option<u128>) -> Option<i64> {
-    let statement = "SELECT check_at FROM queen.flow WHERE ended_at IS NULL AND coalesce(tenant = $1, true) \
-         ORDER BY check_at LIMIT 1";
-    spi::select("looking for flows", statement, &[tenant.map(uuid).into()], |row| spi::read_time(&row[1])).pop()?
-}
-
-/// A flow that this transaction counts.
-pub struct Counting {
-    pub flow_id: u128,
-    pub tenant: u128,
-    pub is_sealed: bool,
-    /// The message id at which the current round through its members goes on.
-    pub next_member: u128,
-    pub changed_at: i64,
-    pub counts: Counts,
-}
-
-/// Locks the flow that has been due longest, among those that no other transaction changes.
-pub fn lock_due(tenant: Option<u128>, now: i64) -> Option<Counting> {
-    thread_local! {
-        static LOCK: Prepared = const { Prepared::new(
-            "SELECT flow_id, tenant, sealed_at IS NOT NULL, next_member, changed_at, \
-                    skipped, settled, completed, cancelled, expired, dead \
-               FROM queen.flow WHERE ended_at IS NULL AND check_at <= $2 AND coalesce(tenant = $1, true) \
-              ORDER BY check_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED",
-        ) };
-    }
-    LOCK.with(|lock| {
-        lock.query("locking a flow", &[tenant.map(uuid).into(), spi::time(now)], |row| {
-            let mut counts = Counts::default();
-            for (n, count) in counts.0.iter_mut().enumerate() {
-                *count = row[6 + n].value()?.unwrap_or_default();
-            }
-            Ok(Counting {
-                flow_id: spi::read_id(&row[1])?.unwrap_or_default(),
-                tenant: spi::read_id(&row[2])?.unwrap_or_default(),
-                is_sealed: row[3].value()? == Some(true),
-                next_member: spi::read_id(&row[4])?.unwrap_or_default(),
-                changed_at: spi::read_time(&row[5])?.unwrap_or_default(),
-                counts,
-            })
-        })
-    })
-    .pop()
-}
-
-pub fn write_counts(flow: &Counting, check_at: i64) {
-    thread_local! {
-        static WRITE: Prepared = const { Prepared::new(
-            "UPDATE queen.flow SET (next_member, changed_at, check_at, skipped, settled, completed, cancelled, expired, dead) \
-                = ($2, $3, $4, $5, $6, $7, $8, $9, $10) WHERE flow_id = $1 RETURNING true",
-        ) };
-    }
-    let mut values =
-        vec![uuid(flow.flow_id).into(), uuid(flow.next_member).into(), spi::time(flow.changed_at), spi::time(check_at)];
-    values.extend(flow.counts.0.map(Into::into));
-    WRITE.with(|write| write.query("counting a flow", &values, |_| Ok(())));
-}
-
 /// Keeps others from adding members. Returns `false` if an open transaction has added some.
 pub fn exclude_new_members(flow_id: u128) -> bool {
     let statement = "SELECT FROM queen.flow WHERE flow_id = $1 FOR UPDATE SKIP LOCKED";
@@ -172,9 +195,21 @@ pub fn end(flow_id: u128) -> Option<LastJob> {
     .pop()
 }
 
-/// Makes all open flows due, after the clock was set back.
-pub fn make_due(now: i64) {
-    let statement = "UPDATE queen.flow SET check_at = $1, changed_at = least(changed_at, $1) WHERE ctid = ANY (ARRAY( \
-        SELECT ctid FROM queen.flow WHERE ended_at IS NULL AND check_at > $1 FOR NO KEY UPDATE SKIP LOCKED))";
-    spi::execute("making flows due", statement, &[spi::time(now)]);
+/// Returns the sealed flows whose last job is for this queue, and does not wait for a replay that nobody has made.
+pub fn awaited_by(tenant: u128, queue: &str) -> Vec<u128> {
+    let statement = "SELECT flow_id FROM queen.flow f WHERE ended_at IS NULL AND tenant = $1 AND queue = $2 AND sealed_at IS NOT NULL \
+        AND payload IS NOT NULL AND (NOT stops_on_failure OR dead + expired = 0 \
+            OR EXISTS (SELECT FROM queen.flow_member m WHERE m.flow_id = f.flow_id AND m.kind = 2 OFFSET 0)) ORDER BY changed_at DESC";
+    spi::select("looking for flows", statement, &[uuid(tenant).into(), queue.into()], |row| {
+        Ok(spi::read_id(&row[1])?.unwrap_or_default())
+    })
+}
+
+/// Returns up to `limit` sealed flows in which nothing has ended since the time `since`, those first that were stalled at their last count.
+pub fn quiet(tenant: u128, since: i64, limit: i64) -> Vec<(u128, Option<String>)> {
+    let statement = "SELECT flow_id, name FROM queen.flow WHERE ended_at IS NULL AND changed_at < $2 AND tenant = $1 \
+        AND sealed_at IS NOT NULL AND cancelled_at IS NULL ORDER BY is_stalled DESC, changed_at LIMIT $3";
+    spi::select("looking for flows", statement, &[uuid(tenant).into(), spi::time(since), limit.into()], |row| {
+        Ok((spi::read_id(&row[1])?.unwrap_or_default(), row[2].value()?))
+    })
 }

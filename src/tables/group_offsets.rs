@@ -14,7 +14,7 @@ pub(super) fn delete(table: &Table, gid: i64, pid: i64, offsets: RangeInclusive<
 }
 
 /// A row that is locked is being deleted by another transaction.
-fn delete_matching(table: &Table, keys: &[Key<'_>]) {
+pub(super) fn delete_matching(table: &Table, keys: &[Key<'_>]) {
     let mut scan = table.scan(0, keys, Visibility::CommittedNow);
     while let Some(tid) = scan.forward().map(|row| row.tid) {
         table.delete_unless_locked(tid);
@@ -38,6 +38,7 @@ fn forget(tables: &Tables, keys: &[Key<'_>]) {
         }
     }
     delete_matching(&tables.job_value().borrow(), keys);
+    delete_matching(&tables.refused_job().borrow(), keys);
 }
 
 pub(super) fn forget_after(tables: &Tables, gid: i64, pid: i64, offset: i64) {

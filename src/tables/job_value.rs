@@ -1,5 +1,6 @@
 //! Stores the result and the progress of a job, each in a row of its own. A new row replaces the old one without waiting
-//! for it, so a consumer can report progress beside its own open transaction. The newest row counts.
+//! for it, so a consumer can report progress beside its own open transaction. The newest row counts. It is the last
+//! in the index, so no scan passes the dead ones that an open transaction keeps.
 
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, Key, Visibility, cmp, eq};
@@ -30,18 +31,19 @@ fn keys(gid: i64, pid: i64, offset: i64, kind: Kind) -> [Key<'static>; 4] {
 
 pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, value: &JobValue) {
     let table = tables.job_value().borrow();
+    let mut at = value.at;
     // A job is completed only once, unless a seek has deleted its result.
-    if kind == Kind::Progress {
-        let mut scan = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow);
-        while let Some(tid) = scan.forward().map(|row| row.tid) {
-            table.delete_unless_locked(tid);
-        }
+    if kind == Kind::Progress
+        && let Some(newest) = table.scan(0, &keys(gid, pid, offset, kind), Visibility::CommittedNow).backward()
+    {
+        at = at.max(newest.int8(3) + 1);
+        table.delete_unless_locked(newest.tid);
     }
     table.insert_next_state(&[
         Value::Int8(gid),
         Value::Int8(pid),
         Value::Int8(offset),
-        Value::Time(value.at),
+        Value::Time(at),
         Value::opt_time(value.started_at),
         Value::Int4(value.attempts),
         Value::Bool(kind == Kind::Result),
@@ -54,23 +56,25 @@ pub fn put(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind, val
 pub fn find(tables: &Tables, (gid, pid): (i64, i64), offset: i64, kind: Kind) -> Option<JobValue> {
     let table = tables.job_value().borrow();
     let mut scan = table.scan(0, &keys(gid, pid, offset, kind), Visibility::LatestSnapshot);
-    let next = || {
-        scan.forward().map(|row| JobValue {
-            at: row.int8(3),
-            started_at: row.opt_int8(4),
-            attempts: row.int4(5),
-            is_encrypted: row.bool(7),
-            json: row.opt_text(8).map(str::to_owned),
-            problem: row.opt_text(9).map(str::to_owned),
-        })
-    };
-    std::iter::from_fn(next).max_by_key(|value| value.at)
+    scan.backward().map(|row| JobValue {
+        at: row.int8(3),
+        started_at: row.opt_int8(4),
+        attempts: row.int4(5),
+        is_encrypted: row.bool(7),
+        json: row.opt_text(8).map(str::to_owned),
+        problem: row.opt_text(9).map(str::to_owned),
+    })
 }
 
 /// Returns when the job has stored a result, without reading that.
 pub fn completed_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
     let table = tables.job_value().borrow();
     table.scan(0, &keys(gid, pid, offset, Kind::Result), Visibility::CommittedNow).forward().map(|row| row.int8(3))
+}
+
+pub fn last_progress_at(tables: &Tables, (gid, pid): (i64, i64), offset: i64) -> Option<i64> {
+    let table = tables.job_value().borrow();
+    table.scan(0, &keys(gid, pid, offset, Kind::Progress), Visibility::LatestSnapshot).backward().map(|row| row.int8(3))
 }
 
 /// Returns the first offset in `offsets` with a result that was stored at or after `since`.

@@ -86,7 +86,7 @@ pub fn scheduled(tenant: u128, queue: &str, message_id: u128) -> Option<Schedule
     Some(Scheduled { payload: payload?, is_encrypted: is_encrypted? == "t", headers, pushed_at: number(at) })
 }
 
-/// Returns who has cancelled a job, together with others, before it was stored.
+/// Returns who has cancelled a job, by its key or together with others, before it was stored.
 pub fn cancelled_early(tenant: u128, queue: &str, message_id: u128) -> Option<Ending> {
     let statement = format!(
         "SELECT actor, {} FROM queen.cancelled_timer WHERE message_id = $3::uuid AND {IS_OF_QUEUE} UNION ALL \
@@ -103,25 +103,34 @@ pub struct LastFailure {
     pub error: Option<String>,
     pub traceback: Option<String>,
     pub attempts: Option<i32>,
+    /// Whether it is in a dead letter that can still be replayed.
+    pub is_replayable: bool,
 }
 
-/// Reads the dead letter that [`is_dead_letter`] looks for.
-pub fn death(
-    partition_id: u128,
-    transaction_id: &str,
-    offset: Option<i64>,
-    group: &str,
-) -> Option<(Ending, LastFailure)> {
+/// Reads the dead letter of a message, which outlives it, for one group or any.
+pub fn death(tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -> Option<(Ending, LastFailure)> {
     let statement = format!(
-        "SELECT error, traceback, attempts, reason, {} FROM queen.dead_letter_record \
-          WHERE partition_id = $1::uuid AND transaction_hash = $2::bigint AND $3 IN (at_offset::text, '') AND consumer_group = $4",
+        "SELECT error, traceback, attempts, reason, {}, status IN ('pending', 'approved') \
+         FROM (SELECT * FROM queen.dead_letter_record WHERE message_id = $3::uuid OFFSET 0) r \
+         WHERE {IS_OF_QUEUE} AND $4 IN (consumer_group, '') ORDER BY 6 DESC",
         micros("failed_at")
     );
-    let (hash, offset) = (transaction_hash(transaction_id) as i64, offset.map(|n| n.to_string()).unwrap_or_default());
-    let args = [&*id::format(partition_id), &hash.to_string(), &offset, group];
-    let [error, traceback, attempts, reason, at] = spi::first_row_now("reading a dead letter", &statement, &args)?;
+    let args = [&*id::format(tenant), queue, &id::format(message_id), group.unwrap_or_default()];
+    let [error, traceback, attempts, reason, at, is_open] =
+        spi::first_row_now("reading a dead letter", &statement, &args)?;
     let outcome = if reason? == "expired" { Outcome::Expired } else { Outcome::Dead };
-    Some((Ending { at: number(at), ..outcome.into() }, LastFailure { error, traceback, attempts: number(attempts) }))
+    let failure = LastFailure { error, traceback, attempts: number(attempts), is_replayable: is_open? == "t" };
+    Some((Ending { at: number(at), ..outcome.into() }, failure))
+}
+
+/// Returns the message of which this one is a replay.
+pub fn replayed_from(tenant: u128, message_id: u128) -> Option<u128> {
+    let statement = "SELECT detail ->> 'originalMessageId' \
+        FROM (SELECT * FROM queen.dlq_event WHERE detail ? 'messageId' AND detail ->> 'messageId' = $2::text OFFSET 0) e \
+        WHERE tenant = $1::uuid AND action IN ('moved', 'replay_moved', 'repaired')";
+    let [original] =
+        spi::first_row_now("reading the audit log", statement, &[&id::format(tenant), &id::format(message_id)])?;
+    id::parse_canonical(&original?)
 }
 
 /// Returns the last failure of a message that is retried.
@@ -130,5 +139,5 @@ pub fn failed_attempt((gid, pid): (i64, i64), offset: i64, failures: i32) -> Opt
           WHERE (gid, pid, at_offset, failures) = ($1::bigint, $2::bigint, $3::bigint, $4::bigint) ORDER BY failed_at DESC";
     let args = [gid, pid, offset, failures.into()].map(|n| n.to_string());
     let [error, traceback] = spi::first_row_now("reading an error", statement, &args.each_ref().map(String::as_str))?;
-    Some(LastFailure { error, traceback, attempts: None })
+    Some(LastFailure { error, traceback, attempts: None, is_replayable: false })
 }

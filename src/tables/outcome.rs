@@ -20,6 +20,12 @@ pub struct Ending {
     pub at: Option<i64>,
 }
 
+impl Ending {
+    pub fn rank(&self) -> (Outcome, Outcome) {
+        self.outcome.rank(self.by.is_some())
+    }
+}
+
 impl From<Outcome> for Ending {
     fn from(outcome: Outcome) -> Self {
         Ending { outcome, by: None, at: None }

@@ -47,9 +47,26 @@ impl Window {
     /// Returns how many of `wanted` messages the group may get now.
     pub fn room(&self, tables: &Tables, wanted: i64) -> std::result::Result<i64, Limited> {
         let table = tables.rate_window().borrow();
-        let mut scan = self.above(&table, self.expired.max(self.total - self.limit.messages));
-        let pops = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row)));
-        self.limit.room(self.total, wanted, pops, clock::now())
+        let room_with = |refunded: i64| {
+            let limit = RateLimit { messages: self.limit.messages + refunded, ..self.limit };
+            let mut scan = self.above(&table, self.expired.max(self.total - limit.messages));
+            let pops = std::iter::from_fn(|| scan.forward().map(|row| from_row(&row)));
+            limit.room(self.total, wanted.min(self.limit.messages), pops, clock::now())
+        };
+        let room = room_with(0);
+        match if room == Ok(wanted) { 0 } else { self.refunded(&table) } {
+            0 => room,
+            refunded => room_with(refunded),
+        }
+    }
+
+    /// Returns how many deliveries in the window are [refunded](refund).
+    fn refunded(&self, table: &Table) -> i64 {
+        let now = clock::now();
+        let since = cmp(2, Compare::Greater, Value::Int8(now - self.limit.period));
+        let keys = [eq(1, Value::Int8(-self.gid)), since, cmp(2, Compare::LessOrEqual, Value::Int8(now))];
+        let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
+        std::iter::from_fn(|| scan.forward().map(|row| row.int8(2))).sum()
     }
 
     /// Counts a pop. The caller has kept the group's other pops out since it read the window.
@@ -72,9 +89,21 @@ impl Window {
     }
 }
 
+/// Lets one delivery of a pop not count.
+pub fn refund(tables: &Tables, gid: i64, limit: RateLimit, popped_at: i64) {
+    let (table, at) = (tables.rate_window().borrow(), limit.time_of_refund(popped_at));
+    let [gid, total] = [-gid, at].map(Value::Int8);
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, total)], Visibility::CommittedNow);
+    let earlier: Vec<_> = std::iter::from_fn(|| scan.backward().map(|row| (row.tid, row.int8(2)))).collect();
+    let merged: i64 =
+        earlier.into_iter().filter_map(|(tid, messages)| table.delete_unless_locked(tid).then_some(messages)).sum();
+    table.insert_next_state(&[gid, total, Value::Int8(merged + 1), Value::Time(at), Value::Int8(0)]);
+}
+
 /// Deletes the group's rows.
 pub fn remove(tables: &Tables, gid: i64) {
     remove_outside(tables, gid, None);
+    remove_outside(tables, -gid, None);
 }
 
 /// Deletes the rows of the queue's groups.
@@ -100,10 +129,10 @@ pub fn remove_unused(tables: &Tables) {
         let keys = [cmp(1, Compare::Greater, Value::Int8(after))];
         tables.rate_window().borrow().find(0, &keys, |row| row.int8(0))
     };
-    let mut after = 0;
+    let mut after = i64::MIN;
     while let Some(gid) = next(after) {
         // A queue with damaged options keeps its rows.
-        if let Ok(limit) = limit_of(tables, gid) {
+        if let Ok(limit) = limit_of(tables, gid.abs()) {
             remove_outside(tables, gid, limit);
         }
         after = gid;

@@ -21,6 +21,20 @@ pub fn of_schedule(key: Key<'_>) -> Vec<u128> {
     ids.into_iter().flatten().collect()
 }
 
+/// Returns name and message id of the newest run of each schedule that has skipped a time since, if it is older than `before`.
+pub fn blocking(tenant: u128, before: i64) -> Vec<(String, u128)> {
+    // As in the view `schedules`, the range keeps the planner from reading all timers.
+    let statement = "SELECT r.name, r.message_id \
+        FROM (SELECT * FROM queen.timer WHERE cron IS NOT NULL AND next_run_at BETWEEN '-infinity' AND 'infinity' OFFSET 0) t, \
+        LATERAL (SELECT * FROM queen.schedule_run WHERE (tenant, queue, name) = (t.tenant, t.queue, substr(t.timer_key, 2)) \
+                 ORDER BY run_at DESC LIMIT 1) r \
+        WHERE t.tenant = $1 AND t.skipped_runs > 0 AND t.runs_left IS DISTINCT FROM 0 AND r.run_at < $2 \
+          AND t.last_run_at > r.run_at + interval '1 second'";
+    spi::select("reading the runs of schedules", statement, &[uuid(tenant).into(), spi::time(before)], |row| {
+        Ok((row[1].value()?.unwrap_or_default(), spi::read_id(&row[2])?.unwrap_or_default()))
+    })
+}
+
 pub fn delete(key: Key<'_>, message_id: u128) {
     let mut values = key.values();
     values.push(uuid(message_id).into());

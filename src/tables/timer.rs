@@ -4,10 +4,14 @@
 //! Schedules are rows of the same table (see [`super::cron`]). Functions that take a key or a message id ignore them.
 
 use crate::pg::spi::{self, Prepared, uuid};
+use crate::pg::table::Tables;
+use crate::tables::flow_wait;
+use crate::tables::job_alias::Alias;
 use pgrx::datum::{TimestampWithTimeZone, Uuid};
 use pgrx::spi::SpiHeapTupleData;
 use queen_core::id;
 use queen_core::options::Interface;
+use queen_core::segment::transaction_hash;
 
 /// A scheduled message. Times are microseconds since 2000-01-01 UTC.
 pub struct Timer {
@@ -102,9 +106,9 @@ thread_local! {
             deliver_at = excluded.deliver_at, due_at = excluded.due_at, message_id = excluded.message_id, \
             transaction_id = excluded.transaction_id, payload = excluded.payload, is_encrypted = excluded.is_encrypted, \
             headers = excluded.headers, trace_id = excluded.trace_id, producer = excluded.producer, last_error = NULL, \
-            is_from_http = excluded.is_from_http, is_unique = excluded.is_unique, \
+            is_from_http = excluded.is_from_http, is_unique = excluded.is_unique, replaced_id = t.message_id, \
             updated_at = greatest(excluded.updated_at, t.created_at + '1 us') \
-         RETURNING t.updated_at > t.created_at",
+         RETURNING t.replaced_id, t.created_at",
     ) };
 }
 
@@ -129,8 +133,20 @@ pub fn put(timer: &NewTimer<'_>) -> bool {
         spi::time(timer.now),
         timer.is_unique.into(),
     ];
-    let replaced = PUT.with(|put| put.query("writing a timer", &values, |row| row[1].value::<bool>()));
-    replaced.first() == Some(&Some(true))
+    let read = |row: &SpiHeapTupleData<'_>| Ok(spi::read_id(&row[1])?.zip(spi::read_time(&row[2])?));
+    let Some((replaced, created_at)) = PUT.with(|put| put.query("writing a timer", &values, read)).pop().flatten()
+    else {
+        return false;
+    };
+    let NewTimer { tenant, queue, key, .. } = *timer;
+    let series = transaction_hash(&format!("{tenant}\n{queue}\n{}\n{created_at}", key.unwrap_or_default())) as i64;
+    Alias::new(tenant, queue, replaced, timer.message_id).insert_into_series(
+        &Tables::default(),
+        series,
+        timer.deliver_at.max(timer.now),
+    );
+    flow_wait::wake_for(tenant, queue, [replaced]);
+    true
 }
 
 /// Stores timers that have no key, with one statement.
@@ -198,13 +214,17 @@ pub fn find_repeated(like: &NewTimer<'_>, window: i64) -> Option<u128> {
 pub fn delete(tenant: u128, queue: &str, key: &str, only: Option<&str>) -> Option<String> {
     let deleted = spi::query(
         "deleting a timer",
-        "DELETE FROM queen.timer t WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL \
+        "WITH gone AS (DELETE FROM queen.timer t WHERE t.tenant = $1 AND t.queue = $2 AND t.timer_key = $3 AND t.cron IS NULL \
             AND ($4 IS NULL OR coalesce(t.transaction_id, t.message_id::text) = $4) \
-         RETURNING coalesce(t.transaction_id, t.message_id::text)",
+         RETURNING t.message_id, coalesce(t.transaction_id, t.message_id::text)), \
+         noted AS (INSERT INTO queen.cancelled_timer (message_id, tenant, queue, actor) SELECT message_id, $1, $2, queen.actor() FROM gone) \
+         TABLE gone",
         &[uuid(tenant).into(), queue.into(), key.into(), only.into()],
-        |row| row[1].value::<String>(),
+        |row| Ok(spi::read_id(&row[1])?.zip(row[2].value()?)),
     );
-    deleted.into_iter().next().flatten()
+    let (message_id, transaction_id) = deleted.into_iter().next()??;
+    flow_wait::wake_for(tenant, queue, [message_id]);
+    Some(transaction_id)
 }
 
 /// `IS NOT DISTINCT FROM` keeps the planner from reading all timers of the queue through the primary key.

@@ -24,9 +24,13 @@ const FUNCTIONS_LEFT_OUT: &[(&str, &str)] = &[
         "delete_traces dlq_note process_once record_counts record_reveal record_trace report_worker set_actor_name",
         "writes only a table of its own, which no delivery reads",
     ),
-    ("flow_state job_result wait_job", "only reads; the checks of outcomes and flows compare what it reads"),
+    (
+        "flow_members flow_state job_result wait_job",
+        "only reads; the checks of outcomes and flows compare what it reads",
+    ),
     ("declare_events dlq_plan_for pop_events", "is called and judged in neighbours.rs"),
-    ("problems", "only reads"),
+    ("job_setup problems stalls", "only reads"),
+    ("cancel_after", "limits the logins of a router, and no role may call it"),
     ("dlq_request_discard dlq_approve_discard dlq_reject_discard", "are dlq_discard in two steps"),
     ("dlq_export dlq_record_reveal", "reads, and at most adds to the audit log"),
     ("declare_jobs keep_rate", "only chooses options, and stores them as configure does"),
@@ -41,6 +45,8 @@ pub struct Coverage {
     pub options: BTreeMap<String, BTreeSet<String>>,
     /// What the flows that have ended have counted.
     pub flow_outcomes: Outcomes,
+    /// How many ids have come to lead to another message.
+    pub aliases: usize,
 }
 
 impl Coverage {
@@ -52,6 +58,7 @@ impl Coverage {
 
     pub fn add(&mut self, other: Self) {
         self.flow_outcomes.extend(other.flow_outcomes);
+        self.aliases += other.aliases;
         for (name, calls) in other.functions {
             *self.functions.entry(name).or_default() += calls;
         }
@@ -72,6 +79,9 @@ impl Coverage {
         let has_varied = |name: &str| self.options.get(name).is_some_and(|values| values.len() > 1);
         let mut found = gaps("option", &options, OPTIONS_LEFT_OUT, has_varied);
         found.extend(gaps("function", &functions, FUNCTIONS_LEFT_OUT, |name| self.functions.contains_key(name)));
+        if self.aliases == 0 {
+            found.push("no id has moved on".to_owned());
+        }
         if self.flow_outcomes.len() < 3 {
             found.push(format!("flows have counted only {:?}", self.flow_outcomes));
         }

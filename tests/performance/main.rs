@@ -10,6 +10,7 @@ mod job_lists;
 mod limits;
 mod maintain;
 mod memory;
+mod outcomes;
 mod parallel;
 mod partitions;
 mod poison;

@@ -133,3 +133,29 @@ async fn a_group_that_is_dropped_as_idle_leaves_its_outcomes() {
     a.wait_for("SELECT queen.maintain(); SELECT count(*) = 0 FROM queen.subscription").await;
     assert_eq!(count(&a).await, "finished 1 1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_200_ids_of_100_double_clicks_give_their_results() {
+    let [a, b, worker] = sessions().await;
+    worker.run("SELECT queen.declare_jobs('q')").await;
+    let mut pairs = Vec::new();
+    for n in 0..100 {
+        let push = format!(
+            "SELECT message_id FROM queen.push('q', '{n}', transaction_id => '{n}', unique_until => 'settled')"
+        );
+        // Every second pair surely overlaps.
+        let (begin, commit) = if n % 2 == 1 { ("BEGIN", "COMMIT") } else { ("", "") };
+        tokio::join!(a.run(begin), b.run(begin));
+        pairs.push(<[String; 2]>::from(tokio::join!(a.one(&push), b.one(&push))));
+        tokio::join!(a.run(commit), b.run(commit));
+    }
+    let work = "SELECT count(queen.ack_with_result(lease_id, transaction_id, payload::text)) FROM queen.pop('q', batch => 200)";
+    assert_eq!(worker.number(work).await, 100);
+    assert!(pairs.iter().filter(|[first, second]| first != second).count() >= 50);
+    for (n, id) in pairs.iter().flatten().enumerate() {
+        assert_eq!(
+            worker.one(&format!("SELECT concat(result) FROM queen.job_result('q', '{id}')")).await,
+            (n / 2).to_string()
+        );
+    }
+}

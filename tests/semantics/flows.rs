@@ -6,20 +6,20 @@ use queen_tests::session::quote;
 
 impl Db {
     /// Returns the quoted id.
-    async fn open_flow(&self, more: &str) -> String {
+    pub async fn open_flow(&self, more: &str) -> String {
         quote(&self.rows(&format!("SELECT queen.open_flow('last', '\"all done\"'{more})")).await)
     }
 
-    async fn add_member(&self, flow: &str, more: &str) -> String {
+    pub async fn add_member(&self, flow: &str, more: &str) -> String {
         quote(&self.rows(&format!("SELECT message_id FROM queen.push_to_flow({flow}, 'q', '1'{more})")).await)
     }
 
-    async fn seal(&self, flow: &str) {
+    pub async fn seal(&self, flow: &str) {
         assert_eq!(self.rows(&format!("SELECT queen.seal_flow({flow})")).await, "t");
     }
 
     /// Counts all members, and returns the counts of each last job that are not 0.
-    async fn last_jobs(&self) -> String {
+    pub async fn last_jobs(&self) -> String {
         self.run("UPDATE queen.flow SET check_at = '2020-01-01'").await;
         let is_counting = "SELECT FROM queen.flow WHERE ended_at IS NULL
                               AND (check_at < '2021-01-01' OR next_member > '00000000-0000-0000-0000-000000000000')";
@@ -34,7 +34,7 @@ impl Db {
         .await
     }
 
-    async fn flow_has(&self, flow: &str, columns: &str) -> String {
+    pub async fn flow_has(&self, flow: &str, columns: &str) -> String {
         self.rows(&format!("SELECT {columns} FROM queen.flow_state({flow})")).await
     }
 }

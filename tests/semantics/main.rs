@@ -9,12 +9,16 @@ mod erase;
 mod group_options;
 mod group_replays;
 mod group_start;
+mod job_ids;
+mod kept_flows;
 mod key_rotation;
 mod poison;
 mod push_checks;
 mod push_order;
+mod refusals;
 mod repeated_acks;
 mod retention_losses;
+mod stalls;
 mod subscribers;
 mod support;
 

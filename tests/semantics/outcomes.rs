@@ -9,7 +9,7 @@ pub const POP: &str = "'q', 'g', batch => 1, subscription_mode => 'all'";
 
 impl Db {
     /// Pushes to `q`, and returns the quoted message id.
-    async fn enqueue(&self, key: &str, more: &str) -> String {
+    pub async fn enqueue(&self, key: &str, more: &str) -> String {
         let push = format!("queen.push('q', '{{\"to\": \"ada\"}}', transaction_id => '{key}'{more})");
         quote(&self.rows(&format!("SELECT message_id FROM {push}")).await)
     }

@@ -10,7 +10,7 @@ from database import JOBS_TENANT, ONCE, THIRD_TENANT, Database
 from job_checks import JOB_CHECKS
 from questions import answer, each_question
 from stored_groups import check_starts
-from stored_outcomes import check_outcomes
+from stored_outcomes import check_kept_flow, check_outcomes
 from undumped import check_undumped
 
 
@@ -221,6 +221,8 @@ def steps(db, facts):
         yield "groups keep their start and their losses", partial(check_starts, db)
     if "outcomes" in facts:
         yield "results stay, and a flow finishes", partial(check_outcomes, db, facts["outcomes"])
+    if "keptFlow" in facts:
+        yield "old ids lead on, and a stopped flow goes on", partial(check_kept_flow, db, facts["keptFlow"])
     if "undumped" in facts:
         yield "claims, requests, rates and errors stay", partial(check_undumped, db, facts["undumped"])
 

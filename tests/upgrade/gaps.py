@@ -8,6 +8,7 @@ from database import Database
 REASONS = {
     "compatible_release": "only the update from 0.0.1 adds a row, which then passes through all later updates",
     "version_history.updated_from": "only an update sets it; the dumps of older releases get such a row",
+    "flow.is_stalled": "a hint, which each count of the flow writes again",
 }
 
 

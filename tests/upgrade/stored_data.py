@@ -11,7 +11,7 @@ from psycopg.types.json import Jsonb
 from questions import answer, each_question
 from stored_groups import fill_starts
 from stored_jobs import fill_jobs
-from stored_outcomes import fill_outcomes
+from stored_outcomes import fill_kept_flow, fill_outcomes
 from undumped import fill_undumped, record_undumped
 
 
@@ -247,7 +247,8 @@ def fill(options):
     db.rows("GRANT queen_operator TO upg_operator")
     facts = {"leases": [], "plans": {}, "gaps": REASONS}
     if db.has("pop_jobs"):
-        # First, because it runs housekeeping.
+        # First, because they run housekeeping.
+        fill_kept_flow(db, facts)
         fill_starts(db, facts)
     fill_messages(db, facts)
     fill_dead_letters(db, facts)

@@ -52,3 +52,46 @@ def check_outcomes(db, facts):
         db.run_timers_until("SELECT count(*) = 1 FROM queen.messages('last')")
         headers = {"a": 1, "x-queen-flow-counts": {"total": 5, "completed": 4, "cancelled": 1}}
         expect([{"payload": 1, "headers": headers}], db.pop("last", "g", 5))
+
+
+KEPT_TENANT = "00000000-0000-4000-8000-0000000000f2"
+
+
+def fill_kept_flow(db, facts):
+    """Stores a stopped flow, of which retention has deleted the members, and the id of a replaced timer."""
+    with db.as_tenant(KEPT_TENANT):
+        db.configure("steps", encryptionEnabled=True)
+        flow = str(db.one("SELECT queen.configure_flow(queen.open_flow('last', '0'), stop_on_failure => true)"))
+        for name, result in [("done", '"Zoë"'), ("odd", "no JSON"), ("dead", None)]:
+            db.rows("SELECT queen.push_to_flow(%s::uuid, 'steps', '1', transaction_id => %s)", flow, name)
+            lease = db.pop("steps", "g")[0]["lease_id"]
+            if result:
+                db.rows("SELECT queen.ack_with_result(%s, %s, %s)", lease, name, result)
+            else:
+                db.rows("SELECT queen.nack(%s, %s, 'declined', 'dlq')", lease, name)
+        db.rows("SELECT queen.seal_flow(%s::uuid)", flow)
+        cancelled = str(db.one("SELECT queen.configure_flow(queen.open_flow('last', '0'), keep_members => true)"))
+        db.rows("SELECT queen.push_to_flow(%s::uuid, 'steps', '1')", cancelled)
+        db.rows("SELECT queen.cancel_flow(%s::uuid)", cancelled)
+        db.run_timers_until(
+            "SELECT bool_or(is_stopped) AND sum(unfinished) = 0 AND count(ended_at) = 1 FROM queen.flows"
+        )
+        push = "SELECT message_id FROM queen.push('later', '1', delay => '48 years', timer_key => 'k')"
+        replaced = [str(db.one(push)) for _ in range(3)][:2]
+        db.configure("steps", retentionSeconds=1)
+        while db.one("SELECT count(*) FROM queen.messages('steps')"):
+            db.rows("SELECT pg_sleep(0.3), queen.maintain()")
+        db.configure("steps", retentionSeconds=0)
+        db.rows("UPDATE queen.flow SET ended_at = ended_at + '48 years' WHERE flow_id = %s::uuid", cancelled)
+        facts["keptFlow"] = {"flow": flow, "replaced": replaced}
+
+
+def check_kept_flow(db, facts):
+    with db.as_tenant(KEPT_TENANT):
+        for old in facts["replaced"]:
+            expect("scheduled", db.one("SELECT queen.job_state('later', %s::uuid)", old))
+        db.rows("SELECT queen.dlq_move_v1(id) FROM queen.dlq('steps')")
+        db.complete(db.pop("steps", "g"))
+        db.run_timers_until("SELECT count(*) = 1 FROM queen.messages('last')")
+        members = [{"outcome": "completed", "result": result} for result in ("Zoë", None, None)]
+        expect(members, db.rows("SELECT * FROM queen.flow_members(%s::uuid)", facts["flow"]))

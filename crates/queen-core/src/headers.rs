@@ -107,7 +107,7 @@ pub fn is_on(headers: Option<&str>, name: &str) -> bool {
 pub fn are_alike(one: Option<&str>, other: Option<&str>) -> bool {
     let read = |headers: Option<&str>| {
         let mut members: serde_json::Map<_, _> = serde_json::from_str(headers.unwrap_or("{}")).ok()?;
-        members.retain(|name, _| name != TRACEPARENT && name != "tracestate");
+        members.retain(|name, _| ![TRACEPARENT, "tracestate", "x-new-trace"].contains(&name.as_str()));
         Some(members)
     };
     read(one).is_some_and(|one| Some(one) == read(other))

@@ -37,6 +37,12 @@ impl RateLimit {
         at.abs_diff(now) < self.period.unsigned_abs()
     }
 
+    /// Returns the time from which the refund of a delivery counts. It is rounded down, so that refunds share a few rows, and none
+    /// outlasts its pop.
+    pub fn time_of_refund(self, popped_at: i64) -> i64 {
+        popped_at - popped_at.rem_euclid((self.period / 64).max(1))
+    }
+
     /// Returns how many of `wanted` deliveries may follow the one with the number `total`. `pops` are those above
     /// `total - self.messages`, in order, of which it reads at most `wanted`. Missing ones have left the window.
     ///

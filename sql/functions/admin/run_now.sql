@@ -5,7 +5,7 @@
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. It leads on as in queen.job_result.
 --   consumer_group  End the pause only for this group. NULL means all groups. A scheduled message is always for all.
 -- Result: Of several groups, the first of these that applies to one.
 --         - due: the call has made the message due. Only this result changes something.

@@ -1,7 +1,8 @@
 -- Returns whether a consumer group has a message that is not settled. A worker that runs until its queue is empty asks
 -- this after an empty pop.
 --
--- Messages count while they run, wait for a retry or at a limit, or are due in a timer. Those for later do not count, and
+-- Messages count while they run, wait for a retry or at a limit, or are due in a timer. So does the last job of a flow whose members
+-- all run or have ended. Those for later do not count, and
 -- a paused group has no work.
 --
 -- Arguments:
@@ -9,7 +10,7 @@
 --   consumer_group  Name of the consumer group, which its first pop creates. NULL means __QUEUE_MODE__.
 -- Errors: QN001 (invalid name).
 -- Example: SELECT queen.has_work('emails');
--- Tables: queen.timer, and those of depths (read).
+-- Tables: queen.timer, queen.flow, queen.watched_job, and those of depths (read).
 -- Locks: None.
 CREATE FUNCTION queen.has_work(queue text, consumer_group text DEFAULT NULL)
     RETURNS boolean

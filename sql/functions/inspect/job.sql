@@ -2,7 +2,7 @@
 --
 -- Arguments:
 --   queue       Queue name.
---   message_id  The message_id that queen.push returned.
+--   message_id  The message_id that queen.push returned. If that message is gone, it leads on as in queen.job_result.
 --   redacted    If true, redact the message as queen.messages does.
 -- Result: {"queue", "partition", "partitionId", "offset", "messageId", "transactionId", "jobType", "payloadText",
 --         "payloadBytes", "headers", "redacted", "encrypted", "jobs"}, or NULL if the queue has no such message.
@@ -34,7 +34,7 @@ BEGIN
         SELECT m.* INTO message
           FROM queen.locate_message($1, $2) l CROSS JOIN queen.messages_at(ARRAY[l.partition_id], ARRAY[l.at_offset], $3) m;
         IF NOT FOUND THEN
-            RETURN NULL;
+            RETURN (SELECT queen.job(r.in_queue, r.as_message, $3) FROM queen.resolve_job($1, $2) r WHERE r.as_message <> $2);
         END IF;
         entries := ARRAY(SELECT j FROM queen.received_jobs(NULL, $1, NULL, message.partition_id, message."offset", redacted => $3) j
                           ORDER BY j.consumer_group COLLATE "C");

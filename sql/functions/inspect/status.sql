@@ -29,6 +29,7 @@
 --   error among 200 of them; also job.
 -- - schedule_failed (critical): the last ended run of the schedule `name` has the outcome dead or expired; also messageId and
 --   lastCompletedAt.
+-- - stalled: a row of queen.stalls; also what, cause, name, flowId and messageId. count is the number of open jobs.
 -- - unsealed_flow: flows that have been open for a day, so that their last job cannot start; flowId and name are those of the
 --   queue's oldest.
 -- - discard_approval: a request to discard dead letters that another person than `by` must approve; also requestId and
@@ -266,11 +267,28 @@ BEGIN
                           WHERE (n.tenant, n.queue, n.name, n.message_id) = (me, s.queue, s.name, s.failed_message_id) LIMIT 1) r
           ORDER BY r.run_at DESC LIMIT 10)
          UNION ALL
+        (SELECT warning, n.open, 2, s.since, json_build_object(
+                    'kind', 'stalled', 'what', s.what, 'cause', s.cause, 'queue', s.queue, 'group', s.consumer_group, 'count', n.open,
+                    'since', s.since, 'name', s.name, 'flowId', s.flow_id, 'messageId', s.message_id,
+                    'text', CASE s.what WHEN 'group' THEN format('Nothing ends in queue %s. ', s.queue)
+                                        WHEN 'schedule' THEN format('Schedule %s skips its times, because its last run does not end. ', s.name)
+                                        ELSE format('Flow %s cannot end. ', coalesce(s.name, s.flow_id::text)) END
+                         || CASE s.cause WHEN 'running' THEN 'A job runs without reporting progress. If it hangs, cancel it, and give it a time limit.'
+                                         WHEN 'deferred' THEN 'Workers keep putting jobs off. Their log says why.'
+                                         ELSE coalesce('It waits for group ' || s.consumer_group || ', which does not read', 'No group reads')
+                                              || ' its jobs in queue ' || s.queue || '.' END)
+           FROM queen.stalls(ARRAY(SELECT DISTINCT g.queue FROM place g WHERE g.behind > 1800 AND g.gid IS NOT NULL)) s
+          CROSS JOIN LATERAL (
+                SELECT CASE s.what WHEN 'group' THEN (SELECT g.total_lag FROM place g WHERE (g.queue, g.consumer_group) = (s.queue, s.consumer_group))
+                                   WHEN 'flow' THEN (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = s.flow_id)
+                                   ELSE 1 END OFFSET 0) n(open)
+          ORDER BY row_number() OVER (PARTITION BY s.what ORDER BY n.open DESC, s.since) LIMIT 10)
+         UNION ALL
         (SELECT warning, count(*), 7, min(f.created_at), json_build_object(
                     'kind', 'unsealed_flow', 'queue', f.queue, 'count', count(*), 'since', min(f.created_at),
                     'flowId', (array_agg(f.flow_id ORDER BY f.created_at, f.flow_id))[1],
                     'name', (array_agg(f.name ORDER BY f.created_at, f.flow_id))[1],
-                    'text', 'The last job of a flow starts only after queen.seal_flow. To give a flow up, pass its id to queen.cancel.')
+                    'text', 'The last job of a flow starts only after queen.seal_flow. To give a flow up, pass its id to queen.cancel_flow.')
            FROM queen.flow f
           WHERE f.tenant = me AND f.ended_at IS NULL AND f.sealed_at IS NULL AND f.cancelled_at IS NULL
             AND f.created_at < now - interval '24 hours'

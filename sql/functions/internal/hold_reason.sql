@@ -37,7 +37,7 @@ BEGIN
                        ('{0,1,0}', '{count_history, delivery, parallel_cursor, timer}'),
                        ('{0,2,0}', '{compatible_release, first_wait, version_history}'),
                        ('{0,3,0}', '{actor_name, cancelled_timer, flow, job_value, outcome, schedule_run, watched_job}'),
-                       ('{0,4,0}', '{early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
+                       ('{0,4,0}', '{kept_outcome, flow_member, job_alias, early_loss, event_type, group_replay, missed_count, first_poll, start_offset}')) r(release, names)
          CROSS JOIN unnest(r.names) t(name))
     SELECT 'tables', string_agg(d.name, ', ' ORDER BY d.name COLLATE "C")
       FROM dumped d

@@ -47,6 +47,12 @@ CREATE TRIGGER note_restore BEFORE INSERT ON queen.event_type FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.early_loss FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.job_alias FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.flow_member FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
+CREATE TRIGGER note_restore BEFORE INSERT ON queen.kept_outcome FOR EACH STATEMENT
+    WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.first_wait FOR EACH STATEMENT
     WHEN (left(current_query(), 13) ~ '^COPY "?queen"?[.]') EXECUTE FUNCTION queen.note_restore();
 CREATE TRIGGER note_restore BEFORE INSERT ON queen.parallel_cursor FOR EACH STATEMENT

@@ -1,4 +1,4 @@
--- Returns the row of the view queen.flows for one flow, or none.
+-- Returns the state and the counts of one flow, as in the view queen.flows, or no row.
 --
 -- Arguments:
 --   id  The id that queen.open_flow returned.
@@ -14,7 +14,10 @@ CREATE FUNCTION queen.flow_state(id uuid)
     SET jit = off
     AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM queen.flows f WHERE f.flow_id = $1;
+    RETURN QUERY
+    SELECT f.flow_id, f.name, f.queue, f.parent_id, f.state, f.total, f.unfinished, f.completed, f.dead, f.cancelled, f.skipped,
+           f.expired, f.settled, f.created_at, f.sealed_at, f.ended_at
+      FROM queen.flows f WHERE f.flow_id = $1;
 END
 $$;
 

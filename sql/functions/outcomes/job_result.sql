@@ -1,12 +1,13 @@
 -- Returns what became of a job: its state, outcome, result, progress and last error.
 --
--- It writes nothing, and works on a standby. A dead letter that was replayed or repaired has the answer of the new message.
+-- It writes nothing, and works on a standby. The id leads to the message that does the job: the original of a duplicate,
+-- the timer that has replaced a scheduled one, or the replay or repair of a dead letter.
 --
 -- Arguments:
 --   queue           Queue name.
 --   message_id      The message_id that queen.push returned, or the id of a flow for its last job.
---   consumer_group  Name of the consumer group. NULL means the queue's only group, or else __QUEUE_MODE__. For a group that
---                   does not exist, the job waits.
+--   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__ if the queue has it. Otherwise the job has ended when
+--                   all its groups have settled it, and the worst outcome counts. For a group that does not exist, the job waits.
 --   redacted        If true, redact result, progress and payload as queen.messages does.
 -- Result: One row.
 --         - state: scheduled, waiting, running, ended, or unknown if the queue has no such message. That is also so before
@@ -19,10 +20,9 @@
 --         - error: the last failure of a job that is retried, or that of its dead letter.
 --         - attempts, started_at, ended_at: NULL where queen does not know, as for a job that was completed without a result.
 --         - payload_text, traceback: only if the job was pushed with the header "x-show-payload": true.
--- Errors: QN001 (invalid name); 22023 (consumer_group is NULL, and several named groups read the queue); QN011 (damaged
---         segment).
+-- Errors: QN001 (invalid name); QN011 (damaged segment).
 -- Example: SELECT r.state, r.outcome, r.result FROM queen.push('exports', '{}') p, queen.job_result('exports', p.message_id) r;
--- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer (read).
+-- Tables: Those of job_state; queen.outcome, queen.job_value, queen.failed_attempt, queen.cancelled_timer, queen.kept_outcome (read).
 -- Locks: None.
 CREATE FUNCTION queen.job_result(
     queue text,

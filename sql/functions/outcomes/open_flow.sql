@@ -1,6 +1,6 @@
 -- Opens a flow: a set of jobs, and a last job that is pushed exactly once when all of them have ended. Returns its id.
 --
--- The arguments describe the last job. Add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
+-- The arguments describe the last job. Choose options with queen.configure_flow, add members with queen.push_to_flow, then call queen.seal_flow. The id is also the
 -- message id of the last job, for queen.job_result, queen.wait_job and queen.cancel. That job gets the header
 -- x-queen-flow-counts: {"total", "completed", "dead", "cancelled", "skipped", "expired", "settled"}.
 --

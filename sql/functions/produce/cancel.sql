@@ -5,11 +5,12 @@
 -- none at all if it has never popped.
 --
 -- To cancel a message that this transaction has pushed, the call first stores its pushes, as queen.flush does.
--- The id of a flow cancels its last job, but not its members.
+-- The id of a flow cancels its last job, and queen.cancel_flow also its members.
 --
 -- Arguments:
 --   queue           Queue name.
---   message_id      The message_id that queen.push returned.
+--   message_id      The message_id that queen.push returned. It leads to the original of a duplicate, and to a replay. The id of a
+--                   replaced timer cancels nothing, and a WARNING names its successor.
 --   consumer_group  Name of the consumer group. NULL means __QUEUE_MODE__, which the call creates in a queue without
 --                   groups.
 -- Result: The state of the message before the call.
@@ -17,7 +18,7 @@
 --         - running: a consumer is processing it. Its acknowledgment has no effect any more, and queen.renew_leases
 --           tells it to stop. But if the transaction of the pop is still open, the call changes nothing, and the
 --           message comes again after a rollback.
---         - done: the group has completed it, or it is a dead letter.
+--         - done: the group has completed it, or it is a dead letter without a replay.
 --         - unknown: the queue has no such message, or no such group. A named group exists from its first pop, not its
 --           first wait.
 -- Errors: QN001 (invalid name); 22023 (the message is in an ordered partition, and the group has not completed it;

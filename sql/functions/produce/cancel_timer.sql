@@ -3,7 +3,8 @@
 -- If queen is storing the message at this moment, the call waits until that has ended, usually some milliseconds, and
 -- returns false. If the caller's transaction rolls back, the timer stays.
 --
--- The call can come too late, so the consumer of a timeout should check whether it still applies.
+-- The call can come too late, so the consumer of a timeout should check whether it still applies. queen.job_result reports
+-- the job as cancelled for seven days.
 --
 -- Arguments:
 --   queue           Queue name.
@@ -12,7 +13,7 @@
 -- Result: true, or false if no such message is scheduled: it was never scheduled, was cancelled, or is stored already.
 -- Errors: None.
 -- Example: SELECT queen.cancel_timer('reminders', 'invoice-7');
--- Tables: queen.timer (deleted from).
+-- Tables: queen.timer (deleted from); queen.cancelled_timer (written).
 -- Locks: The row of the timer, until the transaction ends. queen does not store the message before that.
 CREATE FUNCTION queen.cancel_timer(queue text, timer_key text, transaction_id text DEFAULT NULL)
     RETURNS boolean

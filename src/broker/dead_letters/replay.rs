@@ -19,9 +19,12 @@ use crate::broker::storage::find_message;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::tables::dead_letter_record::Record;
+use crate::tables::flow;
+use crate::tables::flow_member::{self, Listed};
 use crate::tables::{
     compatible_release, dead_letter, group_replay, partition, planned_repair, queue, replay_plan, subscription,
 };
+use queen_core::jobs::flow::{flow_of, member_headers};
 use queen_core::options::{Interface, ReplayTo};
 use queen_core::replay::replay_headers;
 use queen_core::replay::replay_plan::Plan;
@@ -184,6 +187,8 @@ pub struct Prepared {
     pub replayed: Replayed,
     /// `None` for a duplicate.
     push: Option<Push<'static>>,
+    /// The flows that keep the dead message as a member.
+    listed: Vec<Listed>,
 }
 
 impl Prepared {
@@ -207,6 +212,9 @@ pub fn append_all(tables: &Tables, replays: &mut [&mut Prepared]) -> Result<()> 
         }
     }
     group_replay::insert(tables, &marks);
+    for Prepared { replayed, listed, .. } in replays.iter().map(|one| &**one).filter(|one| !one.replayed.duplicate) {
+        listed.iter().for_each(|dead| flow_member::add_replay(tables, dead, &replayed.queue, replayed.message_id));
+    }
     Ok(())
 }
 
@@ -247,8 +255,19 @@ pub fn prepare(
     };
     let queue_name = to.queue.unwrap_or(&record.queue);
     let partition_name = to.partition.unwrap_or(&record.partition);
-    let (headers, hops) =
+    let listed: Vec<_> = flow_member::of_message(tables, record.tenant, &record.queue, record.message_id)
+        .into_iter()
+        .map(|(_, one)| one)
+        .collect();
+    let own_flow = listed
+        .iter()
+        .find(|one| Some(one.flow_id) == flow_of(headers))
+        .and_then(|one| flow::find(one.tenant, one.flow_id));
+    let (mut headers, hops) =
         replay_headers::for_replay(headers, &id::format(record.message_id), &record.transaction_id, record.hops);
+    if let Some(flow) = own_flow.filter(|flow| flow.takes_members) {
+        headers = member_headers(Some(&headers), flow.flow_id);
+    }
     let mut replayed = Replayed {
         duplicate: true,
         queue: queue_name.to_owned(),
@@ -268,7 +287,7 @@ pub fn prepare(
     {
         replayed.partition_id = partition.id;
         (replayed.message_id, replayed.offset) = (found.message_id, found.offset);
-        return Ok(Some(Prepared { replayed, push: None }));
+        return Ok(Some(Prepared { replayed, push: None, listed }));
     }
     let push = Push {
         tenant: record.tenant,
@@ -284,5 +303,5 @@ pub fn prepare(
         interface: Interface::Sql,
         id: None,
     };
-    Ok(Some(Prepared { replayed, push: Some(push) }))
+    Ok(Some(Prepared { replayed, push: Some(push), listed }))
 }

@@ -1,6 +1,7 @@
 //! Deletes the records that are kept for a time, for all tenants: entries of `process_once`, traces, parts of the
 //! audit log, and ended flows. The caller holds the lock of maintenance.
 
+use super::old_ids;
 use crate::pg::{spi, transaction};
 use crate::settings;
 use crate::tables::schedule_run;
@@ -21,7 +22,8 @@ impl Deleted {
 }
 
 /// Each deletes one batch.
-pub const KINDS: [fn() -> Deleted; 5] = [processed_messages, traces, audit_log, replay_plans, ended_jobs];
+pub const KINDS: [fn() -> Deleted; 7] =
+    [processed_messages, traces, audit_log, replay_plans, ended_jobs, old_ids::aliases, old_ids::kept_flows];
 
 /// Returns the number of deleted rows.
 pub fn delete_all(delete_some: fn() -> Deleted) -> i64 {
@@ -113,14 +115,14 @@ fn replay_plans() -> Deleted {
     deleted
 }
 
-/// How long flows that have ended, and scheduled jobs that a filter has cancelled, can be looked up.
-const ENDED_DAYS: i32 = 7;
+/// How long flows that have ended, and scheduled jobs that were cancelled, can be looked up.
+pub(super) const ENDED_DAYS: i32 = 7;
 
 fn ended_jobs() -> Deleted {
-    let rows = [("flow", "ended_at"), ("cancelled_timer", "at")].map(|(table, time)| {
+    let rows = [("flow", "ended_at", "AND NOT keeps_members"), ("cancelled_timer", "at", "")].map(|(table, time, only)| {
         let statement = format!(
             "DELETE FROM queen.{table} WHERE ctid = ANY (ARRAY( \
-                 SELECT ctid FROM queen.{table} WHERE {time} < {LIMIT} ORDER BY {time} LIMIT $2 FOR UPDATE SKIP LOCKED))"
+                 SELECT ctid FROM queen.{table} WHERE {time} < {LIMIT} {only} ORDER BY {time} LIMIT $2 FOR UPDATE SKIP LOCKED))"
         );
         spi::execute("deleting the records of ended jobs", &statement, &[ENDED_DAYS.into(), BATCH.into()])
     });

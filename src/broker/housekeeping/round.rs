@@ -10,6 +10,7 @@ use crate::broker::dead_letters::plan;
 use crate::broker::groups::idle;
 use crate::broker::housekeeping::old_records;
 use crate::broker::housekeeping::retention::{self, EmptyPartition, Removed};
+use crate::broker::inspect::stalls;
 use crate::broker::position;
 use crate::broker::storage::delivery_hints;
 use crate::error::Result;
@@ -24,7 +25,8 @@ use crate::tables::hold;
 use crate::tables::maintenance_progress::{self, Held, Progress};
 use crate::tables::{
     compatible_release, dlq_tally, duplicate_commit, event_type, failed_attempt, first_poll, group_activity,
-    group_offsets, group_replay, missed_count, queue, rate_window, stored_time, worker_claim, worker_report,
+    group_offsets, group_replay, missed_count, queue, rate_window, refused_job, stored_time, worker_claim,
+    worker_report,
 };
 use std::collections::HashSet;
 use std::time::Duration;
@@ -242,7 +244,7 @@ pub struct Tidied {
 
 /// The ways to delete rows that nothing needs any more. Each returns how many rows of dropped groups and partitions it has
 /// deleted.
-const TIDY: [fn() -> i64; 6] = [
+const TIDY: [fn() -> i64; 7] = [
     delivery_hints::remove_orphans,
     position::remove_unused_rows,
     group_activity::remove_orphans,
@@ -253,6 +255,10 @@ const TIDY: [fn() -> i64; 6] = [
     },
     || {
         dlq_tally::merge();
+        0
+    },
+    || {
+        stalls::record_paces();
         0
     },
     || {
@@ -267,6 +273,7 @@ const TIDY: [fn() -> i64; 6] = [
         event_type::remove_orphans();
         worker_report::remove_old();
         worker_claim::remove_old();
+        refused_job::remove_old();
         plan::tidy();
         reserve::refill();
         0

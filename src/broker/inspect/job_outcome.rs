@@ -1,14 +1,14 @@
 //! Tells a producer what became of one job, without locks and without writing.
 
-use crate::broker::groups::subscribe;
 use crate::broker::inspect::message_redaction;
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::outcomes::judge::{Judge, Place};
 use crate::broker::position::Consumer;
-use crate::broker::position::progress::State;
+use crate::broker::position::progress::{Readers, State};
 use crate::broker::produce::pending;
 use crate::broker::storage::encryption::Opener;
 use crate::broker::storage::find_message;
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::pg::clock;
 use crate::pg::table::Tables;
 use crate::tables::job_value::{self, JobValue, Kind};
@@ -16,9 +16,9 @@ use crate::tables::message_fate::{self, Event, LastFailure};
 use crate::tables::outcome::Ending;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{partition, segment};
+use crate::tables::{kept_outcome, segment};
 use queen_core::headers;
-use queen_core::id::{self, PartitionTag};
+use queen_core::id;
 use queen_core::jobs::outcome::{Outcome, SHOW_PAYLOAD};
 
 #[derive(Clone, Default)]
@@ -56,16 +56,42 @@ pub struct Report {
     /// This and the traceback need the header [`SHOW_PAYLOAD`].
     pub payload: Option<String>,
     pub traceback: Option<String>,
+    /// Whether it has a dead letter that can still be replayed.
+    pub is_replayable: bool,
+    /// Whether the group does not read its partition.
+    pub is_unread: bool,
 }
 
 impl Report {
-    fn at(stage: Stage) -> Self {
+    pub fn at(stage: Stage) -> Self {
         Report { stage, ..Report::default() }
+    }
+
+    pub fn outcome(&self) -> Option<Outcome> {
+        if let Stage::Ended(ending) = &self.stage { Some(ending.outcome) } else { None }
+    }
+
+    /// Orders the reports of several groups. Among equal ones, that with a result counts.
+    fn rank(&self) -> impl Ord + use<> {
+        let stage = match &self.stage {
+            Stage::Unknown => (0, None),
+            Stage::Ended(ending) => (1, Some(ending.rank())),
+            Stage::Scheduled | Stage::Waiting => (2, None),
+            Stage::Running => (3, None),
+        };
+        (!self.is_unread, stage, self.result.is_some(), self.result_error.is_some(), self.progress.is_some())
+    }
+
+    fn add_result(&mut self, result: JobValue) {
+        self.result = open(&result);
+        let missing_key = || "the result is encrypted with a key that is not configured".to_owned();
+        self.result_error = self.result.is_none().then(|| result.problem.unwrap_or_else(missing_key));
     }
 
     fn add_failure(&mut self, failure: Option<LastFailure>) {
         let Some(failure) = failure else { return };
         (self.error, self.attempts) = (failure.error, failure.attempts.or(self.attempts));
+        self.is_replayable = failure.is_replayable;
         self.traceback = failure.traceback.filter(|_| self.payload.is_some());
     }
 
@@ -79,56 +105,64 @@ impl Report {
     }
 }
 
-/// The job for which a caller asks.
-#[derive(Clone)]
+/// Which groups count if the caller names none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Groups {
+    /// The default group if the queue has it, or else all.
+    Usual,
+    /// All that read the message.
+    All,
+    /// Those that have completed it, if any have.
+    Completed,
+}
+
+#[derive(Clone, Copy)]
 pub struct Question {
-    pub tenant: u128,
-    pub queue: String,
-    pub message_id: u128,
-    /// `None` means the queue's only group, or else the default group.
-    pub group: Option<String>,
+    pub groups: Groups,
+    pub replacements: Replacements,
     pub is_redacted: bool,
 }
 
-/// Reports a job, or its last replay. Returns `InvalidArgument` if the caller must name a group.
-pub fn of(tables: &Tables, asked: &Question) -> Result<Report> {
-    let (mut job, mut redacting) = (asked.clone(), Vec::new());
-    loop {
-        if let Some(queue) = queue::find(tables, job.tenant, &job.queue)? {
-            if job.queue != asked.queue {
-                job.group = asked.group.clone().filter(|name| subscription::find(tables, queue.qid, name).is_some());
-            }
-            redacting.extend(job.is_redacted.then_some(queue));
-        }
-        let mut report = match job.report(tables) {
-            // The caller has not chosen the queue of a replay.
-            Err(e) if e.kind == ErrorKind::InvalidArgument && job.message_id != asked.message_id => Report::default(),
-            report => report?,
-        };
-        let may_go_on = matches!(
-            report.stage,
-            Stage::Unknown | Stage::Ended(Ending { outcome: Outcome::Dead | Outcome::Expired, .. })
-        );
-        if may_go_on {
-            let group = job.group_name(tables).ok().flatten();
-            match message_fate::last_event(job.tenant, &job.queue, group.as_deref(), job.message_id) {
-                Some(Event::Replayed { to_queue, as_message }) => {
-                    job = Question { queue: to_queue, message_id: as_message, ..asked.clone() };
-                    pgrx::check_for_interrupts!();
-                    continue;
-                }
-                Some(Event::Cancelled(ending)) if matches!(report.stage, Stage::Unknown) => {
-                    report.stage = Stage::Ended(ending);
-                }
-                _ => {}
-            }
-        }
-        redacting.iter().for_each(|queue| report.redact(queue));
-        return Ok(report);
-    }
+impl Question {
+    pub const OF_PRODUCER: Self =
+        Self { groups: Groups::Usual, replacements: Replacements::Follow, is_redacted: false };
+    /// A flow counts a replaced member as cancelled.
+    pub const OF_FLOW: Self = Self { groups: Groups::All, replacements: Replacements::Ignore, is_redacted: false };
 }
 
-impl Question {
+/// Reports the message to which a job's id leads.
+pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
+    let mut redacting = Vec::new();
+    let visit = |job: &Job| {
+        redacting.extend(queue::find(tables, job.tenant, &job.queue)?.filter(|_| question.is_redacted));
+        let mut groups = job.groups(tables)?;
+        if job.group.is_some() || groups.is_empty() {
+            let report = job.report(tables)?;
+            return Ok((
+                matches!(report.stage, Stage::Unknown) || report.outcome().is_some_and(Outcome::is_death),
+                report,
+            ));
+        }
+        if question.groups == Groups::Usual && groups.iter().any(|name| name == QUEUE_MODE) {
+            groups = vec![QUEUE_MODE.to_owned()];
+        }
+        // Each group has its own replays.
+        let reports = groups.into_iter().map(|name| of(tables, &Job { group: Some(name), ..job.clone() }, question));
+        let is_preferred =
+            |report: &Report| question.groups == Groups::Completed && report.outcome() == Some(Outcome::Completed);
+        let worst = reports
+            .collect::<Result<Vec<_>>>()?
+            .into_iter()
+            .rev()
+            .max_by_key(|report| (is_preferred(report), report.rank()));
+        Ok((false, worst.unwrap_or_default()))
+    };
+    let (_, mut report) = job_id::resolve(tables, asked, question.replacements, visit, |&(may_go_on, _)| may_go_on)?;
+    redacting.iter().for_each(|queue| report.redact(queue));
+    Ok(report)
+}
+
+impl Job {
     fn report(&self, tables: &Tables) -> Result<Report> {
         if let Some(report) = self.stored(tables)? {
             return Ok(report);
@@ -144,20 +178,7 @@ impl Question {
             return Ok(Report { payload, enqueued_at, attempts: Some(0), ..Report::at(Stage::Scheduled) });
         }
         // Its timer may have fired since the first look.
-        self.stored(tables)?.map_or_else(|| self.deleted(tables), Ok)
-    }
-
-    /// Returns `None` if the caller has named none, and the queue has none.
-    fn group_name(&self, tables: &Tables) -> Result<Option<String>> {
-        let (None, Some(queue)) = (&self.group, queue::find(tables, self.tenant, &self.queue)?) else {
-            return Ok(self.group.clone());
-        };
-        match &subscription::of_queue(tables, queue.qid)[..] {
-            [] => Ok(None),
-            [only] => Ok(Some(only.name.clone())),
-            groups if groups.iter().any(|group| group.name == QUEUE_MODE) => Ok(Some(QUEUE_MODE.to_owned())),
-            groups => Err(subscribe::group_is_needed(&queue, groups)),
-        }
+        Ok(self.stored(tables)?.unwrap_or_else(|| self.deleted(tables)))
     }
 
     fn stored(&self, tables: &Tables) -> Result<Option<Report>> {
@@ -176,40 +197,47 @@ impl Question {
             ..Report::at(Stage::Waiting)
         };
         // A group that does not exist yet may still come.
-        if let Some(group) = &self.group_name(tables)?.and_then(|name| subscription::find(tables, queue.qid, &name)) {
+        if let Some(group) = &self.group.as_ref().and_then(|name| subscription::find(tables, queue.qid, name)) {
             let place = Place { offset, stored_at: stored.created_at };
-            add_work(&mut report, &Consumer { tables, queue, partition, group }, place, &frame.transaction_id_text())?;
+            add_work(&mut report, &Consumer { tables, queue, partition, group }, place, self.message_id)?;
+            report.is_unread = Readers::of(tables, queue, partition, std::slice::from_ref(group)).all.is_empty();
         }
         // Retention or a drop may have deleted the outcome and the result while they were read.
         Ok(segment::at_or_before(tables, partition.pid, offset).map(|_| report))
     }
 
-    /// A dead letter outlives its message. It is indexed by the transaction id, which is by default the message id.
-    fn deleted(&self, tables: &Tables) -> Result<Report> {
-        if let Some(ending) = message_fate::cancelled_early(self.tenant, &self.queue, self.message_id) {
-            return Ok(Report::at(Stage::Ended(ending)));
+    /// Reports what has outlived the message.
+    fn deleted(&self, tables: &Tables) -> Report {
+        let (tenant, queue, message_id, group) = (self.tenant, &self.queue, self.message_id, self.group.as_deref());
+        if let Some(ending) = message_fate::cancelled_early(tenant, queue, message_id) {
+            return Report::at(Stage::Ended(ending));
         }
         let mut report = Report::default();
-        if let Some(queue) = queue::find(tables, self.tenant, &self.queue)?
-            && let Some(tag) = PartitionTag::of(self.message_id)
-            && let Some(group) = self.group_name(tables)?
-        {
-            let key = id::format(self.message_id);
-            let mut partitions = partition::with_tag(tables, queue.qid, tag).into_iter();
-            if let Some((ending, failure)) = partitions.find_map(|one| message_fate::death(one.id, &key, None, &group))
-            {
-                report.stage = Stage::Ended(ending);
-                report.add_failure(Some(failure));
-            }
+        let kept = kept_outcome::find(tables, tenant, queue, message_id)
+            .into_iter()
+            .filter(|kept| group.is_none_or(|name| name == kept.group));
+        if let Some(kept) = kept.max_by_key(|kept| kept.ending.rank()) {
+            report.stage = Stage::Ended(kept.ending);
+            kept.result.into_iter().for_each(|result| report.add_result(result));
         }
-        Ok(report)
+        if report.outcome().is_none_or(Outcome::is_death)
+            && let Some((ending, failure)) = message_fate::death(tenant, queue, message_id, group)
+        {
+            report.stage = Stage::Ended(ending);
+            report.add_failure(Some(failure));
+        } else if report.outcome().is_none()
+            && let Some(Event::Cancelled(ending)) = message_fate::last_event(tenant, queue, group, message_id)
+        {
+            report.stage = Stage::Ended(ending);
+        }
+        report
     }
 }
 
 /// Adds what a group has done with the message.
-fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, transaction_id: &str) -> Result<()> {
+fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, message_id: u128) -> Result<()> {
     let value = |kind| job_value::find(consumer.tables, consumer.ids(), place.offset, kind);
-    let open = |value: &JobValue| plain(value.json.as_ref()?.as_bytes(), value.is_encrypted);
+
     match consumer.delivery_state_of(place.offset) {
         State::Unreceived => {}
         State::Unsettled(delivery) => {
@@ -225,21 +253,27 @@ fn add_work(report: &mut Report, consumer: &Consumer<'_>, place: Place, transact
         State::Settled => {
             let ending = Judge::default().ending(consumer, place)?;
             report.attempts = None;
-            if matches!(ending.outcome, Outcome::Dead | Outcome::Expired) {
-                let (partition_id, group) = (consumer.partition.id, &consumer.group.name);
-                let death = message_fate::death(partition_id, transaction_id, Some(place.offset), group);
+            if ending.outcome.is_death() {
+                let death = message_fate::death(
+                    consumer.queue.tenant,
+                    &consumer.queue.name,
+                    message_id,
+                    Some(&consumer.group.name),
+                );
                 report.add_failure(death.map(|(_, failure)| failure));
             } else if let Some(result) = value(Kind::Result) {
-                (report.result, report.attempts) = (open(&result), Some(result.attempts));
-                let missing_key = || "the result is encrypted with a key that is not configured".to_owned();
-                report.result_error = report.result.is_none().then(|| result.problem.unwrap_or_else(missing_key));
-                report.started_at = result.started_at;
+                (report.attempts, report.started_at) = (Some(result.attempts), result.started_at);
+                report.add_result(result);
             }
             report.stage = Stage::Ended(ending);
         }
     }
     report.progress = value(Kind::Progress).as_ref().and_then(open);
     Ok(())
+}
+
+fn open(value: &JobValue) -> Option<String> {
+    plain(value.json.as_ref()?.as_bytes(), value.is_encrypted)
 }
 
 /// Returns `None` without the key.

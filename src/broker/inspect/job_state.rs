@@ -3,6 +3,7 @@
 //! Each place is read after the one from which a message moves there, so a message that moves meanwhile is not missed.
 
 use crate::broker::groups::subscribe;
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::Consumer;
 use crate::broker::position::progress::State;
 use crate::broker::produce::pending;
@@ -13,8 +14,7 @@ use crate::pg::table::Tables;
 use crate::tables::message_fate::{self, Event};
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{outcome, partition, segment, timer};
-use queen_core::id::{self, PartitionTag};
+use crate::tables::{outcome, segment, timer};
 use queen_core::jobs::outcome::Outcome;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,43 +44,36 @@ impl JobState {
 ///
 /// # Errors
 /// Returns `InvalidArgument` for the default group if only named groups read the queue.
-pub fn of(tables: &Tables, tenant: u128, queue: &str, mut message_id: u128, group: &str) -> Result<JobState> {
-    let (asked, mut queue) = (message_id, queue.to_owned());
-    loop {
-        if pending::contains(tenant, &queue, message_id) {
+pub fn of(tables: &Tables, asked: &Job) -> Result<JobState> {
+    let visit = |job: &Job| {
+        if pending::contains(job.tenant, &job.queue, job.message_id) {
             return Ok(JobState::Waiting);
         }
-        if timer::has_message(tenant, &queue, message_id) {
+        if timer::has_message(job.tenant, &job.queue, job.message_id) {
             return Ok(JobState::Scheduled);
         }
-        let state = match queue::find(tables, tenant, &queue)? {
-            Some(queue) => match in_queue(tables, &queue, message_id, group) {
-                // The caller has not chosen the queue of a replay.
-                Err(e) if e.kind == ErrorKind::InvalidArgument && message_id != asked => JobState::Unknown,
-                state => state?,
-            },
-            None => return Ok(JobState::Unknown),
-        };
-        if matches!(state, JobState::Waiting | JobState::Running) {
-            return Ok(state);
+        let Some(queue) = queue::find(tables, job.tenant, &job.queue)? else { return Ok(JobState::Unknown) };
+        let group = job.one_group(tables)?;
+        let last_event = || message_fate::last_event(job.tenant, &job.queue, Some(&group), job.message_id);
+        match in_queue(tables, &queue, job.message_id, &group) {
+            // The caller has not chosen the queue of a replay.
+            Err(e) if e.kind == ErrorKind::InvalidArgument && job.message_id != asked.message_id => {
+                Ok(JobState::Unknown)
+            }
+            Ok(JobState::Done | JobState::Dead) if matches!(last_event(), Some(Event::Cancelled(_))) => {
+                Ok(JobState::Unknown)
+            }
+            state => state,
         }
-        match message_fate::last_event(tenant, &queue, Some(group), message_id) {
-            None => return Ok(state),
-            Some(Event::Cancelled(_)) => return Ok(JobState::Unknown),
-            // A replay is a new message, so the chain ends.
-            Some(Event::Replayed { to_queue, as_message }) => (queue, message_id) = (to_queue, as_message),
-        }
-        pgrx::check_for_interrupts!();
-    }
+    };
+    job_id::resolve(tables, asked, Replacements::Follow, visit, |state| {
+        matches!(state, JobState::Done | JobState::Dead | JobState::Unknown)
+    })
 }
 
 fn in_queue(tables: &Tables, queue: &Queue, message_id: u128, name: &str) -> Result<JobState> {
     let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)? else {
-        // A dead letter outlives its message. It is indexed by the transaction id, which is by default the message id.
-        let partitions = PartitionTag::of(message_id).map(|tag| partition::with_tag(tables, queue.qid, tag));
-        let transaction_id = id::format(message_id);
-        let is_dead = (partitions.iter().flatten())
-            .any(|partition| message_fate::is_dead_letter(tables, partition.id, &transaction_id, None, name));
+        let is_dead = message_fate::death(queue.tenant, &queue.name, message_id, Some(name)).is_some();
         return Ok(if is_dead { JobState::Dead } else { JobState::Unknown });
     };
     let Some(group) = subscription::find(tables, queue.qid, name) else { return without_group(tables, queue, name) };

@@ -11,6 +11,7 @@ pub mod message_redaction;
 pub mod partition_list;
 pub mod push_counts;
 pub mod received;
+pub mod stalls;
 pub mod status;
 pub mod tail;
 pub mod verify;

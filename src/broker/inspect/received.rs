@@ -38,6 +38,10 @@ impl Span {
         Self { delivery: Delivery::new(0, 0, 0, first, last), state: LiveState::Waiting }
     }
 
+    pub fn has_started(&self) -> bool {
+        self.state != LiveState::Waiting
+    }
+
     pub fn running_since(&self) -> Option<i64> {
         self.delivery.lease.filter(|_| self.state == LiveState::Running).and_then(id::unix_micros).map(clock::from_unix)
     }

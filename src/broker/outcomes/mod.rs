@@ -1,6 +1,6 @@
 //! What became of messages, and what builds on that. See `docs/internals/outcomes.md`.
 
-pub mod flow_counting;
+pub mod job_id;
 pub mod judge;
 pub mod results;
 pub mod schedule_runs;

@@ -9,18 +9,21 @@ use crate::pg::clock;
 use crate::pg::memory_context::TemporaryContext;
 use crate::pg::row::IfLocked;
 use crate::pg::table::Tables;
+use crate::tables::flow_member;
+use crate::tables::job_value::{self, Kind};
+use crate::tables::kept_outcome::{self, KeptOutcome};
 use crate::tables::partition::Partition;
-use crate::tables::queue::Queue;
+use crate::tables::queue::{self, Queue};
 use crate::tables::segment::{self, Stored};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::watched_job::{self, Watched};
 use queen_core::jobs::outcome::Outcome;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// Number of rows that are in memory at once.
 const PAGE: usize = 1000;
 
-/// How far a stored message is. Of several groups, the greatest counts.
+/// How far a stored message is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     Ended(Outcome),
@@ -50,14 +53,35 @@ impl<'a> Lookout<'a> {
         Lookout { tables, queue, groups, judge: Judge::default(), segment: None }
     }
 
-    /// Returns `None` unless the queue has watched jobs.
+    /// Returns `None` unless the queue has watched jobs, or members that a flow keeps.
     pub fn if_needed(tables: &'a Tables, queue: &Queue) -> Option<Self> {
         let first = watched_job::of_queue(tables, queue.tenant, &queue.name, 0..=u128::MAX, 1);
-        (!first.is_empty()).then(|| Lookout::new(tables, queue.clone()))
+        let listed = || flow_member::of_queue(tables, queue.tenant, &queue.name, 0..=u128::MAX, 1);
+        (!first.is_empty() || !listed().is_empty()).then(|| Lookout::new(tables, queue.clone()))
     }
 
     /// Returns `None` if the queue does not have the message. Without `group`, all groups count that read it.
     pub fn fate(&mut self, message_id: u128, group: Option<&str>) -> Result<Option<Fate>> {
+        self.visit(message_id, group, |_, place, readers, judge| {
+            let (mut unfinished, mut worst) = (None, None);
+            for reader in readers {
+                match reader.delivery_state_of(place.offset) {
+                    State::Settled => worst = worst.max(Some(judge.ending(reader, place)?.rank())),
+                    State::Unsettled(delivery) if delivery.is_leased(clock::now()) => unfinished = Some(Fate::Running),
+                    State::Unsettled(_) | State::Unreceived => unfinished = unfinished.or(Some(Fate::Waiting)),
+                }
+            }
+            Ok(unfinished.or(worst.map(|(_, outcome)| Fate::Ended(outcome))).unwrap_or(Fate::Waiting))
+        })
+    }
+
+    /// Calls `visit` with a message's place, and the groups that count for [`Self::fate`].
+    pub fn visit<T>(
+        &mut self,
+        message_id: u128,
+        group: Option<&str>,
+        visit: impl FnOnce(&Partition, Place, &[Consumer<'_>], &mut Judge) -> Result<T>,
+    ) -> Result<Option<T>> {
         let (tables, queue) = (self.tables, &self.queue);
         if !self.segment.as_ref().is_some_and(|(_, places)| places.contains_key(&message_id))
             && let Some((partition, offset)) = find_message::in_queue(tables, queue.qid, message_id)?
@@ -67,23 +91,26 @@ impl<'a> Lookout<'a> {
         }
         let Some((partition, places)) = &self.segment else { return Ok(None) };
         let Some(&place) = places.get(&message_id) else { return Ok(None) };
-        let named = group.map(|name| subscription::find(tables, queue.qid, name));
-        let readers = match &named {
-            Some(group) => group.iter().map(|group| Consumer { tables, queue, partition, group }).collect(),
-            None => match Readers::of(tables, queue, partition, &self.groups) {
-                readers if readers.is_certain => readers.all,
-                _ => Vec::new(),
-            },
-        };
-        let mut fate = None;
-        for reader in &readers {
-            fate = fate.max(Some(match reader.delivery_state_of(place.offset) {
-                State::Settled => Fate::Ended(self.judge.ending(reader, place)?.outcome),
-                State::Unsettled(delivery) if delivery.is_leased(clock::now()) => Fate::Running,
-                State::Unsettled(_) | State::Unreceived => Fate::Waiting,
-            }));
+        let mut judge = std::mem::take(&mut self.judge);
+        let answer = self.with_readers(partition, group, |readers| visit(partition, place, readers, &mut judge));
+        self.judge = judge;
+        answer.map(Some)
+    }
+
+    pub fn with_readers<T>(
+        &self,
+        partition: &Partition,
+        group: Option<&str>,
+        visit: impl FnOnce(&[Consumer<'_>]) -> T,
+    ) -> T {
+        let (tables, queue) = (self.tables, &self.queue);
+        match &group.map(|name| subscription::find(tables, queue.qid, name)) {
+            Some(named) => visit(named.as_ref().map(|group| Consumer { tables, queue, partition, group }).as_slice()),
+            None => {
+                let readers = Readers::of(tables, queue, partition, &self.groups);
+                visit(if readers.is_certain { &readers.all } else { &[] })
+            }
         }
-        Ok(Some(fate.unwrap_or(Fate::Waiting)))
     }
 
     /// Stores the outcomes of the watched jobs in the segment that retention deletes next. Returns `false` if another
@@ -106,7 +133,28 @@ impl<'a> Lookout<'a> {
             let outcome = self.outcome(&job).or(Some(if_unfinished));
             watched_job::update(tables, tid, &Watched { outcome, ..job });
         }
+        let (tenant, queue) = (self.queue.tenant, &self.queue.name);
+        let of_run =
+            |run: &[u128]| flow_member::of_queue(tables, tenant, queue, run[0]..=run[run.len() - 1], usize::MAX);
+        let listed: BTreeSet<u128> =
+            ids.chunk_by(|a, b| a + 1 == *b).flat_map(of_run).map(|(_, one)| one.message_id).collect();
+        listed.into_iter().for_each(|message_id| self.keep_results(message_id, if_unfinished));
         true
+    }
+
+    fn keep_results(&mut self, message_id: u128, if_unfinished: Outcome) {
+        // A damaged message has nothing to keep.
+        _ = self.visit(message_id, None, |partition, place, readers, judge| {
+            for reader in readers {
+                let is_settled = matches!(reader.delivery_state_of(place.offset), State::Settled);
+                let ending = if is_settled { judge.ending(reader, place)? } else { if_unfinished.into() };
+                let result =
+                    job_value::find(reader.tables, reader.ids(), place.offset, Kind::Result).filter(|_| is_settled);
+                let kept = KeptOutcome { group: reader.group.name.clone(), ending, result };
+                kept_outcome::insert(reader.tables, reader.queue, &partition.name, message_id, kept);
+            }
+            Ok(())
+        });
     }
 
     fn outcome(&mut self, job: &Watched) -> Option<Outcome> {
@@ -114,6 +162,49 @@ impl<'a> Lookout<'a> {
             Ok(Some(Fate::Ended(outcome))) => Some(outcome),
             _ => None,
         }
+    }
+}
+
+/// The lookouts for jobs of several queues of a tenant.
+pub struct Lookouts<'a> {
+    pub tables: &'a Tables,
+    by_name: HashMap<String, Option<Lookout<'a>>>,
+}
+
+impl<'a> Lookouts<'a> {
+    pub fn new(tables: &'a Tables) -> Self {
+        Lookouts { tables, by_name: HashMap::new() }
+    }
+
+    pub fn of(&mut self, tenant: u128, name: &str) -> Result<Option<&mut Lookout<'a>>> {
+        if !self.by_name.contains_key(name) {
+            let lookout = queue::find(self.tables, tenant, name)?.map(|queue| Lookout::new(self.tables, queue));
+            self.by_name.insert(name.to_owned(), lookout);
+        }
+        Ok(self.by_name.get_mut(name).and_then(Option::as_mut))
+    }
+
+    /// A damaged job waits, and stops no other.
+    pub fn fate(&mut self, job: &Watched) -> Option<Fate> {
+        let fate = self
+            .of(job.tenant, &job.queue)
+            .transpose()?
+            .and_then(|lookout| lookout.fate(job.message_id, job.group.as_deref()));
+        fate.unwrap_or(Some(Fate::Waiting))
+    }
+
+    /// Like [`Lookout::visit`]. Returns `None` for a damaged job, too.
+    pub fn visit<T>(
+        &mut self,
+        job: &Watched,
+        visit: impl FnOnce(&Partition, Place, &[Consumer<'_>]) -> Option<T>,
+    ) -> Option<T> {
+        let lookout = self.of(job.tenant, &job.queue).ok()??;
+        lookout
+            .visit(job.message_id, job.group.as_deref(), |partition, place, readers, _| {
+                Ok(visit(partition, place, readers))
+            })
+            .ok()??
     }
 }
 

@@ -1,11 +1,13 @@
-//! Opens and seals flows, and adds their members. [`crate::broker::outcomes::flow_counting`] ends them.
+//! Opens and seals flows, and adds their members. `flows/counting.rs` ends them.
 
 use crate::broker::produce::message::Push;
 use crate::broker::storage::encryption;
+use crate::error::Error;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
-use crate::tables::flow::{self, Kept, LastJob, Settings};
+use crate::tables::flow::{self, Kept, LastJob, Options, Settings};
+use crate::tables::flow_member::{self, Kind, Listed};
 use crate::tables::watched_job::{self, Watched};
 use crate::tables::{partition, queue};
 use queen_core::id;
@@ -42,12 +44,24 @@ pub fn seal(tenant: u128, flow_id: u128) -> Result<bool> {
     Ok(flow::seal(flow_id))
 }
 
+/// Turns options on, before the first member.
+pub fn configure(tables: &Tables, tenant: u128, flow_id: u128, options: Options) -> Result<()> {
+    flow::find(tenant, flow_id).ok_or_else(|| unknown(flow_id))?;
+    if flow::turn_on(flow_id, options) && watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, 1).is_empty() {
+        return Ok(());
+    }
+    let problem = format!("flow {} has members or is sealed, so its options cannot change", id::format(flow_id));
+    Err(error(ErrorKind::InvalidArgument, problem).with_hint("Call queen.configure_flow right after queen.open_flow."))
+}
+
 fn keep(tenant: u128, flow_id: u128) -> Result<Kept> {
-    flow::keep(tenant, flow_id).ok_or_else(|| {
-        error(ErrorKind::InvalidArgument, format!("there is no flow {}", id::format(flow_id))).with_hint(
-            "Pass the id that queen.open_flow has returned. Other transactions know it once that call is committed.",
-        )
-    })
+    flow::keep(tenant, flow_id).ok_or_else(|| unknown(flow_id))
+}
+
+pub fn unknown(flow_id: u128) -> Error {
+    error(ErrorKind::InvalidArgument, format!("there is no flow {}", id::format(flow_id))).with_hint(
+        "Pass the id that queen.open_flow has returned. Other transactions know it once that call is committed.",
+    )
 }
 
 /// The message for which a member waits.
@@ -62,17 +76,19 @@ pub struct Joined {
     tenant: u128,
     pub flow_id: u128,
     group: Option<String>,
+    keeps_members: bool,
 }
 
 impl Joined {
     pub fn lock(tenant: u128, flow_id: u128) -> Result<Self> {
-        let Kept { has_ended, group } = keep(tenant, flow_id)?;
+        let Kept { has_ended, group, keeps_members } = keep(tenant, flow_id)?;
         if has_ended {
-            let problem = format!("flow {} has finished, and takes no more members", id::format(flow_id));
+            let problem =
+                format!("flow {} has finished or is cancelled, and takes no more members", id::format(flow_id));
             return Err(error(ErrorKind::FlowFinished, problem)
                 .with_hint("Add members before queen.seal_flow, or in a member before it is acknowledged."));
         }
-        Ok(Joined { tenant, flow_id, group })
+        Ok(Joined { tenant, flow_id, group, keeps_members })
     }
 
     /// Tells the consumers of a message which flow it belongs to.
@@ -92,5 +108,28 @@ impl Joined {
             outcome: None,
         };
         watched_job::insert(tables, &job);
+        if self.keeps_members {
+            let Joined { flow_id, tenant, .. } = *self;
+            let listed = Listed {
+                flow_id,
+                member_id: message_id,
+                message_id,
+                tenant,
+                added_at: next_time(),
+                kind: Kind::Member,
+                queue: job.queue,
+                outcome: None,
+            };
+            flow_member::insert(tables, &listed);
+        }
     }
+}
+
+/// Returns a time that orders the members which this session adds.
+fn next_time() -> i64 {
+    thread_local! {
+        static LAST: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
+    }
+    LAST.set(clock::now().max(LAST.get() + 1));
+    LAST.get()
 }

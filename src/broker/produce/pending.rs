@@ -9,8 +9,11 @@ use crate::error::Result;
 use crate::pg::table::Tables;
 use crate::pg::transaction::nest_level;
 use crate::pg::{clock, out_of_memory};
+use crate::tables::flow_member::{self, Listed};
+use crate::tables::flow_wait;
+use crate::tables::job_alias::Alias;
 use crate::tables::watched_job;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use std::cell::{Cell, RefCell};
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -41,6 +44,8 @@ struct Pending {
     keys: HashMap<u64, u64>,
     /// The hashes that were added within a savepoint, in order, so that a rollback visits only its own.
     recent_keys: Vec<u64>,
+    /// The ids that no caller has got.
+    unreturned: HashSet<u128>,
     index: PushIndex,
 }
 
@@ -121,6 +126,7 @@ pub fn add(push: &Push<'_>) -> Added {
         // If another key has the same hash, the append finds the duplicates of this one.
         let first = hash.and_then(|hash| p.keys.get(&hash).copied());
         if let Some(id) = first.and_then(|position| p.original_at(position, push)) {
+            p.unreturned.remove(&id);
             return Added::Duplicate(id);
         }
         let new_hash = hash.filter(|_| first.is_none());
@@ -136,6 +142,19 @@ pub fn add(push: &Push<'_>) -> Added {
         }
         Added::Queued(id)
     })
+}
+
+/// Like [`add`], for a push whose caller gets the id of a stored original. Returns its own id.
+pub fn add_unreturned(push: &Push<'_>) -> u128 {
+    let added = add(push);
+    if let Added::Queued(id) = added {
+        PENDING.with_borrow_mut(|p| {
+            out_of_memory::reserve(|| p.unreturned.try_reserve(1));
+            p.unreturned.insert(id);
+        });
+    }
+    let (Added::Queued(id) | Added::Duplicate(id)) = added;
+    id
 }
 
 /// Returns the payload of this transaction's first push with the destination and the deduplication key of `push`.
@@ -229,7 +248,7 @@ pub fn clear() {
             p.log.forget();
             (p.appended, p.current) = (0, None);
             p.savepoints.clear();
-            (p.reserved, p.keys, p.recent_keys) = Default::default();
+            (p.reserved, p.keys, p.recent_keys, p.unreturned) = Default::default();
             p.index.clear();
         }
     });
@@ -333,14 +352,14 @@ fn finish(tables: &Tables, pushes: &[Push<'_>], mut results: Vec<Pushed>, phase:
 }
 
 /// Counts duplicate pushes in the statistics of their queues. A client is not told about a duplicate that is detected
-/// after its push has returned, so its flow waits for the original instead.
+/// after its push has returned, so its id leads to the original.
 pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]) -> Result<()> {
     let mut duplicates: HashMap<(u128, &str), i64> = HashMap::default();
     for (push, result) in pushes.iter().zip(results) {
         if result.duplicate {
             *duplicates.entry((push.tenant, &push.queue)).or_default() += 1;
-            if let Some(dropped) = push.id {
-                watched_job::follow_original(tables, push.tenant, &push.queue, dropped, result.message_id);
+            if let Some(dropped) = push.id.filter(|&id| id != result.message_id) {
+                lead_to_original(tables, push, dropped, result.message_id);
             }
         }
     }
@@ -348,4 +367,18 @@ pub fn count_duplicates(tables: &Tables, pushes: &[Push<'_>], results: &[Pushed]
         crate::tables::queue::count_duplicates(tables, *tenant, queue, *n)?;
     }
     Ok(())
+}
+
+#[cold]
+fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: u128, original: u128) {
+    let is_returned = !PENDING.with_borrow(|p| p.unreturned.contains(&dropped));
+    if is_returned {
+        Alias::new(push.tenant, &push.queue, dropped, original).insert(tables);
+    }
+    flow_wait::wake_for(push.tenant, &push.queue, [dropped]);
+    watched_job::follow_original(tables, push.tenant, &push.queue, dropped, original);
+    for (tid, member) in flow_member::of_message(tables, push.tenant, &push.queue, dropped) {
+        let member_id = if is_returned { member.member_id } else { original };
+        flow_member::update(tables, tid, &Listed { member_id, message_id: original, ..member });
+    }
 }

@@ -49,8 +49,7 @@ pub fn push_at_commit(tables: &Tables, push: Push<'_>) -> Result<Deferred> {
         {
             // With `UniqueUntil::Started`, keep a duplicate push in memory, and check it again at commit, because it
             // stops being a duplicate if a consumer gets the original message before then.
-            let kept = (push.unique_until == Some(UniqueUntil::Started)).then(|| pending::add(&push));
-            let own_id = kept.map(|(Added::Queued(id) | Added::Duplicate(id))| id);
+            let own_id = (push.unique_until == Some(UniqueUntil::Started)).then(|| pending::add_unreturned(&push));
             transaction::note_confirmation();
             let place = Some((partition.id, original.offset));
             return Ok(Deferred { message_id: original.message_id, duplicate: true, original: place, own_id });

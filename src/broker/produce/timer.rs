@@ -23,7 +23,7 @@ use crate::settings;
 use crate::tables::hold;
 use crate::tables::queue::Queue;
 use crate::tables::timer::{self, NewTimer, Share, Timer};
-use crate::tables::{partition, queue};
+use crate::tables::{flow_wait, partition, queue};
 use queen_core::options::{Interface, QueueOptions};
 use queen_core::request::{PushItem, TimerOperation};
 use queen_core::scan_start::ScanStart;
@@ -377,6 +377,9 @@ fn store(timers: &[Timer]) -> std::result::Result<(), String> {
         let tables = Tables::default();
         let results = with_lock_timeout(BACKGROUND_WORK, || append(&tables, &pushes, TransactionPhase::Running))?;
         count_duplicates(&tables, &pushes, &results)?;
+        for same in finished.chunk_by(|a, b| (a.tenant, &a.queue) == (b.tenant, &b.queue)) {
+            flow_wait::wake_for(same[0].tenant, &same[0].queue, same.iter().map(|timer| timer.message_id));
+        }
         timer::delete_locked(finished);
         for (run, n) in repeating {
             cron::advance(&tables, *run, &pushes[n], results[n].message_id)?;

@@ -10,11 +10,17 @@ use crate::pg::table::Tables;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{Start, Subscription};
 use crate::tables::{compatible_release, first_wait, subscription};
-use queen_core::jobs::job_queue::{Answer, JobQueue, Settings, Setup};
+use queen_core::jobs::job_queue::{Answer, JobQueue, Mode, Settings, Setup};
 use queen_core::options::{Interface, Parallel};
 
-pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
-    queue::lock_name(tables, tenant, name);
+/// Calls `visit` with the queue as the worker of a group finds it.
+fn with_queue<T>(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    group: &str,
+    visit: impl FnOnce(Option<&Queue>, JobQueue<'_>) -> Result<T>,
+) -> Result<T> {
     let found = queue::find(tables, tenant, name)?;
     let (options, setup) = match &found {
         Some(queue) => (queue.options.as_ref().clone(), queue::setup(tables, queue)),
@@ -31,11 +37,48 @@ pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings:
         is_shared: other_group.is_some() || groups.iter().any(|other| other.name != group),
         group: find_own().map(|own| own.own_options()).unwrap_or_default(),
     };
+    visit(found.as_ref(), before)
+}
+
+/// Returns the answer of `queen.job_setup`.
+pub fn describe(
+    tables: &Tables,
+    tenant: u128,
+    name: &str,
+    group: &str,
+    settings: &Settings,
+) -> Result<serde_json::Value> {
+    with_queue(tables, tenant, name, group, |found, now| {
+        let mut wanted = now.clone();
+        wanted.declare(settings, || Parallel::None);
+        let is_parallel = now.group.over(&now.options).parallel == Parallel::All && !settings.ordered;
+        Ok(serde_json::json!({
+            "mode": if is_parallel { Mode::Parallel } else { Mode::Ordered },
+            "isDeclared": found.is_some() && (&wanted.options, &wanted.group) == (&now.options, &now.group),
+            "rateLimit": now.options.rate_limit, "ratePeriodSeconds": now.options.rate_period_seconds,
+        }))
+    })
+}
+
+pub fn declare(tables: &Tables, tenant: u128, name: &str, group: &str, settings: &Settings) -> Result<Answer> {
+    queue::lock_name(tables, tenant, name);
+    with_queue(tables, tenant, name, group, |found, before| set_up(tables, tenant, found, &before, group, settings))
+}
+
+fn set_up(
+    tables: &Tables,
+    tenant: u128,
+    found: Option<&Queue>,
+    before: &JobQueue<'_>,
+    group: &str,
+    settings: &Settings,
+) -> Result<Answer> {
+    let name = before.name;
     let lock_own = |queue: &Queue| subscribe::for_options(tables, queue, group, Start::All);
     let mut after = before.clone();
-    let mut answer = after
-        .declare(settings, || found.as_ref().map_or(Parallel::None, |queue| least_option(tables, &lock_own(queue))));
-    match &found {
+    let mut answer =
+        after.declare(settings, || found.map_or(Parallel::None, |queue| least_option(tables, &lock_own(queue))));
+    match found {
         None => configure::create(tables, tenant, name, &before.options, &after.options, after.setup)?,
         // Workers that start together write only once, so none fails to serialize.
         Some(_) if (&after.options, after.setup) == (&before.options, before.setup) => {}

@@ -2,6 +2,7 @@
 
 use super::parallel;
 use crate::broker::groups::subscribe;
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::Consumer;
 use crate::broker::position::parallel::{HeldReceived, taker_of, wait_for_switch};
 use crate::broker::position::progress::State;
@@ -16,7 +17,7 @@ use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue;
-use crate::tables::{dlq_event, flow, outcome, timer};
+use crate::tables::{dlq_event, flow, flow_wait, job_alias, outcome, timer};
 use queen_core::id;
 use queen_core::jobs::outcome::Outcome;
 use serde_json::json;
@@ -52,7 +53,24 @@ impl CancelResult {
 /// # Errors
 /// Returns `InvalidArgument` if the message is in a partition whose messages the group must finish in order, or if
 /// `group` is the default group and only named groups read the queue.
-pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
+pub fn cancel(tables: &Tables, asked: &Job) -> Result<CancelResult> {
+    let visit = |job: &Job| cancel_message(tables, job.tenant, &job.queue, job.message_id, &job.one_group(tables)?);
+    // A program that reschedules a job, and then cancels the old id, must not lose the new one.
+    let result = job_id::resolve(tables, asked, Replacements::Ignore, visit, |result| {
+        matches!(result, CancelResult::Done | CancelResult::Unknown)
+    })?;
+    if result == CancelResult::Unknown
+        && let Some(alias) = job_alias::find(tables, asked.tenant, asked.message_id).filter(|alias| alias.is_replaced())
+    {
+        pgrx::warning!(
+            "nothing was cancelled, because a push with the same timer_key has replaced this message by {}",
+            id::format(alias.leads_to)
+        );
+    }
+    Ok(result)
+}
+
+fn cancel_message(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: &str) -> Result<CancelResult> {
     if pending::contains(tenant, queue, message_id) {
         // Store the message instead of dropping it, because other groups must still get it.
         pending::append_all(TransactionPhase::Running)?;
@@ -76,6 +94,7 @@ pub fn cancel(tables: &Tables, tenant: u128, queue: &str, message_id: u128, grou
     }
     if matches!(result, CancelResult::Cancelled | CancelResult::Running) {
         transaction::require_durable();
+        flow_wait::wake_for(tenant, queue, [message_id]);
         let mut detail = json!({"consumerGroup": group, "messageId": id::format(message_id), "was": result.as_str()});
         if was_scheduled {
             detail["scheduled"] = true.into();

@@ -9,5 +9,6 @@ pub mod last_lease;
 pub mod lease;
 mod ordered;
 mod parallel;
+pub mod refusal;
 pub mod run_now;
 mod span;

@@ -2,6 +2,7 @@
 
 use super::parallel;
 use crate::broker::inspect::received::Span;
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, Position};
 use crate::broker::storage::{delivery_hints, find_message};
@@ -10,7 +11,7 @@ use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
-use crate::tables::{dlq_event, partition, queue, subscription, timer};
+use crate::tables::{dlq_event, flow_wait, partition, queue, subscription, timer};
 use queen_core::id;
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::options::QueueOptions;
@@ -41,6 +42,19 @@ impl Outcome {
 
 /// Makes a message due now, for one group or for all.
 pub fn run_now(tables: &Tables, tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -> Result<Outcome> {
+    let visit = |job: &Job| run_message_now(tables, tenant, &job.queue, job.message_id, job.group.as_deref());
+    job_id::resolve(tables, &Job::new(tenant, queue, message_id, group), Replacements::Follow, visit, |&outcome| {
+        outcome <= Outcome::Done
+    })
+}
+
+fn run_message_now(
+    tables: &Tables,
+    tenant: u128,
+    queue: &str,
+    message_id: u128,
+    group: Option<&str>,
+) -> Result<Outcome> {
     let audit = |group: Option<&str>, was: &str| {
         let detail = json!({"consumerGroup": group, "messageId": id::format(message_id), "was": was});
         dlq_event::note("message_run_now", None, Some(queue), &detail);
@@ -74,6 +88,7 @@ pub fn run_now(tables: &Tables, tenant: u128, queue: &str, message_id: u128, gro
         let of_group = end_pause(&Consumer { tables, queue: &queue, partition: &partition, group }, offset);
         if of_group == Outcome::Due {
             audit(Some(&group.name), "retrying");
+            flow_wait::wake_for(tenant, &queue.name, [message_id]);
         }
         outcome = outcome.max(of_group);
     }

@@ -324,7 +324,8 @@ impl History {
         let may_be_ordered =
             !state.is_parallel(&place) || position.ordered_lease().is_some() || (is_stopped && !position.is_parallel);
         let errors: &[&str] = if may_be_ordered && !progress.is_settled { &["22023"] } else { &[] };
-        let sql = format!("SELECT queen.cancel('{queue}', '{}', '{group}') -- offset {offset} of {place}", message.id);
+        let Some(id) = self.id_of(&state, &place, &message) else { return };
+        let sql = format!("SELECT queen.cancel('{queue}', '{id}', '{group}') -- offset {offset} of {place}");
         let Ok(result) = self.try_call(&sql, errors) else { return };
         self.hold(Hold::Group(queue, group));
         let is_leased = progress.lease.map_or(Answer::No, |lease| self.is_live(&place, offset, &lease));

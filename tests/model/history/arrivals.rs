@@ -155,6 +155,9 @@ impl History {
         for (arrival, stored) in arrivals.iter().zip(&stored) {
             self.hold(Hold::Append(arrival.push.queue));
             ensure!(stored.is_some() || arrival.is_duplicate.is_possible(), "lost: {:?} is not stored", arrival.push);
+            if stored.is_none() {
+                self.note_duplicate(&arrival.push);
+            }
         }
         stored
     }

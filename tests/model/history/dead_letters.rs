@@ -61,12 +61,6 @@ impl History {
         });
     }
 
-    fn note_replay(&mut self, key: &DeadLetterKey, status: Option<&'static str>) {
-        let id = self.state().dead_letters[key].message.id.clone();
-        self.change(move |state| _ = state.replayed.insert(id.clone()));
-        self.set_status(key, status);
-    }
-
     /// Returns whether a replay may be refused, because its id is taken or only a redacted payload is left.
     fn may_refuse_replay(&self, push: &Push, key: &DeadLetterKey) -> bool {
         let state = self.state();
@@ -96,19 +90,27 @@ impl History {
         let Ok(result) = self.try_call(&sql, if needs_approval { &["QN022"] } else { &[] }) else { return };
         ensure!(!needs_approval, "a dead letter is replayed without approval");
         if result["result"] == "moved" || result["result"] == "repaired" {
-            self.store_replays(vec![push]);
-            self.note_replay(&key, is_repair.then_some("replayed"));
+            self.store_replays(vec![(key, push)], is_repair.then_some("replayed"));
         } else {
             ensure!(result["result"] != "gone" && self.may_refuse_replay(&push, &key), "the replay returns {result}");
         }
     }
 
-    fn store_replays(&mut self, pushes: Vec<Push>) {
+    fn store_replays(&mut self, replays: Vec<(DeadLetterKey, Push)>, status: Option<&'static str>) {
+        let pushes: Vec<Push> = replays.iter().map(|(_, push)| push.clone()).collect();
         let (count, mut arrivals) = (pushes.len(), self.arrivals_now(pushes));
         for arrival in arrivals.iter_mut().rev().take(count) {
             (arrival.is_duplicate, arrival.rank) = (Answer::No, Moment::exactly(i64::MAX));
         }
-        self.store_now(&arrivals, count);
+        for ((key, push), stored) in replays.into_iter().zip(self.store_now(&arrivals, count)) {
+            let (id, replay) =
+                (self.state().dead_letters[&key].message.id.clone(), stored.expect("it is no duplicate"));
+            self.set_status(&key, status);
+            self.change(move |state| {
+                state.replayed.insert(id.clone());
+                state.replays.insert((id.clone(), key.2), (push.queue, replay.id.clone()));
+            });
+        }
     }
 
     /// Takes a replay plan from its creation to its end.
@@ -152,8 +154,10 @@ impl History {
             }
         }
         connection.read("RESET queen.actor");
-        self.store_replays(planned.iter().map(|(id, _, dead_letter)| replay(id, dead_letter)).collect());
-        planned.iter().for_each(|(_, key, _)| self.note_replay(key, Some("replayed")));
+        self.store_replays(
+            planned.iter().map(|(id, key, dead_letter)| (key.clone(), replay(id, dead_letter))).collect(),
+            Some("replayed"),
+        );
     }
 
     /// Plans a repair, reads it, and sends it as another person.
@@ -184,8 +188,7 @@ impl History {
             self.call(&format!("SELECT queen.dlq_approve('{plan}')"));
         }
         self.call(&send).expect("nothing to wait for");
-        self.store_replays(vec![push]);
-        self.note_replay(&key, Some("replayed"));
+        self.store_replays(vec![(key, push)], Some("replayed"));
         ensure!(self.call(&kept).is_some_and(|same| !same.is_true()), "an ended plan keeps its payload");
         connection.read("RESET queen.actor");
     }

@@ -15,19 +15,19 @@ const FINISHED: &str = "QN031";
 
 impl History {
     /// Mostly returns one that has not ended.
-    fn random_flow(&mut self) -> Option<Flow> {
+    pub(super) fn random_flow(&mut self) -> Option<Flow> {
         let may_have_ended = self.random.once_in(6);
         let flows = self.state().flows.into_values().filter(|flow| may_have_ended || flow.counts.is_none());
         self.random.any(&flows.collect::<Vec<_>>())
     }
 
-    fn change_flow(&mut self, flow: &Flow, change: impl Fn(&mut Flow) + 'static) {
+    pub(super) fn change_flow(&mut self, flow: &Flow, change: impl Fn(&mut Flow) + 'static) {
         let number = flow.last.number;
         self.change(move |state| change(state.flows.get_mut(&number).expect("a flow")));
     }
 
     fn add_member(&mut self, flow: &Flow, push: &Push, id: &str) {
-        ensure!(flow.counts.is_none(), "flow: {} takes a member after its end", flow.id);
+        ensure!(flow.takes_members(), "flow: {} takes a member after its end", flow.id);
         let Push { queue, partition, number, .. } = *push;
         let member = Member { queue, partition, id: id.to_owned(), ..Member::default() };
         self.change_flow(flow, move |flow| _ = flow.members.insert(number, member.clone()));
@@ -36,10 +36,12 @@ impl History {
 
     pub(super) fn open_flow(&mut self) {
         let mut last = Push { key: None, deadline: None, ..self.push_anywhere() };
-        let parent = self.random_flow().filter(|parent| parent.counts.is_none() && self.random.once_in(2));
+        let parent = self.random_flow().filter(|parent| parent.takes_members() && self.random.once_in(2));
         let group = Some(self.random_group()).filter(|_| self.random.once_in(3));
+        let (keeps_members, stops) = self.random.pick(&[(false, false), (false, false), (true, false), (true, true)]);
         let sql = format!(
-            "SELECT queen.open_flow('{}', '{}', '{}', parent => {}, consumer_group => {})",
+            "SELECT queen.configure_flow(
+                 queen.open_flow('{}', '{}', '{}', parent => {}, consumer_group => {}), {keeps_members}, {stops})",
             last.queue,
             json!({"n": last.number}),
             last.partition,
@@ -51,7 +53,7 @@ impl History {
         if let Some(parent) = parent {
             self.add_member(&parent, &last, &id);
         }
-        let flow = Flow { id, last, group, ..Flow::default() };
+        let flow = Flow { id, last, group, keeps_members, stops, ..Flow::default() };
         self.change(move |state| _ = state.flows.insert(flow.last.number, flow.clone()));
     }
 
@@ -73,7 +75,7 @@ impl History {
             let delay = literal(delay.map(|delay| format!("{delay} us")));
             format!("queen.push_to_flow('{}', {}, delay => {delay})", flow.id, arguments(&push))
         };
-        let errors: &[&str] = if flow.counts.is_some() { &[FINISHED] } else { &[] };
+        let errors: &[&str] = if flow.takes_members() { &[] } else { &[FINISHED] };
         let Ok(rows) = self.try_call_for_rows(&format!("SELECT status, message_id FROM {call}"), errors) else {
             return;
         };
@@ -103,7 +105,7 @@ impl History {
         self.change_flow(flow, |flow| flow.is_sealed = true);
     }
 
-    pub(super) fn cancel_flow(&mut self) {
+    pub(super) fn cancel_last_job(&mut self) {
         let Some(flow) = self.random_flow().filter(Flow::keeps_last_job) else { return };
         let Some(result) = self.call(&format!("SELECT queen.cancel('{}', '{}')", flow.last.queue, flow.id)) else {
             return;
@@ -150,7 +152,9 @@ impl History {
         let rows = self
             .observer
             .read_rows("SELECT f.*, t.timer_key FROM queen.flows f LEFT JOIN queen.timers t ON message_id = flow_id");
-        for flow in self.state().flows.values() {
+        // A flow that gives up is a cancelled member of an older one.
+        for number in self.state().flows.into_keys().rev() {
+            let flow = &self.state().flows[&number];
             let Some(row) = rows.iter().find(|row| row["flow_id"] == flow.id) else {
                 violation!("lost: flow {}", flow.id)
             };
@@ -158,7 +162,14 @@ impl History {
             let unfinished = flow.members.len() as i64 - Outcome::ALL.map(count).iter().sum::<usize>() as i64;
             let is_right = flow.allows(count) && row["total"] == flow.members.len() && row["unfinished"] == unfinished;
             ensure!(is_right, "flow: {row} has the members {:?}", flow.members);
-            ensure_same!(row["state"] == "cancelled", flow.is_cancelled, "flow: whether {row} is cancelled");
+            let has_failed = flow.stops && row["completed"] != flow.members.len() && unfinished == 0;
+            let is_cancelled =
+                flow.is_cancelled || (has_failed && (row["state"] == "cancelled" || !row["ended_at"].is_null()));
+            if is_cancelled {
+                self.drop_last_jobs(|other| other.id == flow.id);
+                self.observe_members(Outcome::Cancelled);
+            }
+            ensure_same!(row["state"] == "cancelled", is_cancelled, "flow: whether {row} is cancelled");
             if row["ended_at"].is_null() {
                 ensure!(flow.counts.is_none(), "twice: the ended flow {row} goes on");
             } else if flow.counts.is_none() {
@@ -169,7 +180,8 @@ impl History {
                 let counted = Outcome::ALL.into_iter().filter(|&outcome| count(outcome) > 0);
                 self.coverage.flow_outcomes.extend(counted);
                 self.change_flow(flow, move |flow| flow.counts = Some(counts.clone()));
-                if !flow.is_cancelled {
+                self.check_members(flow);
+                if !is_cancelled {
                     self.add_timer(row["timer_key"].as_str().unwrap_or(&flow.id).to_owned(), flow.last.clone(), 0);
                 }
             }
@@ -187,7 +199,10 @@ impl History {
             self.remove_timer(queue, key);
             self.autocommit();
         }
-        let is_overdue = |flow: &&Flow| flow.counts.is_none() && flow.members.values().all(|one| one.has_surely_ended);
+        let is_overdue = |flow: &&Flow| {
+            flow.counts.is_none()
+                && flow.members.values().all(|one| one.has_surely_ended && !flow.may_await_replay(one))
+        };
         // On a slow machine, a call counts only one flow.
         let mut calls_left = 3 * self.committed.flows.len();
         while let Some(flow) = self.committed.flows.values().find(is_overdue) {

@@ -12,6 +12,7 @@ mod flows;
 mod group_options;
 mod groups;
 mod housekeeping;
+mod ids;
 mod job_state;
 mod law;
 mod leases;
@@ -29,6 +30,7 @@ mod timers;
 mod transactions;
 mod views;
 mod watcher;
+mod whole_flows;
 mod work;
 
 use crate::connection::{Connection, Driver};

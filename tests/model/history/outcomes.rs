@@ -102,6 +102,20 @@ impl History {
         );
     }
 
+    pub(super) fn refuse_job(&mut self) {
+        let Some(Ticket { place, offset, key, lease }) = self.unambiguous_ticket() else { return };
+        let held = self.state().position(&place).progress(offset).lease.filter(|held| held.id == lease);
+        let Some(waits) = self.call(&format!("SELECT queen.refuse_job('{lease}', '{key}', 'w', 'fax', '1 day') > 0"))
+        else {
+            violation!("refuse_job waits for a lock");
+        };
+        let is_right = held.map_or(waits == false, |held| self.is_live(&place, offset, &held).allows(waits == true));
+        ensure!(is_right, "refuse_job returns {waits} for offset {offset} of {place}");
+        if waits == true {
+            self.forget_deliveries(place.queue);
+        }
+    }
+
     /// Checks what the current transaction sees.
     pub(super) fn job_results(&mut self) {
         check_outcomes(&self.session().connection, &self.state());
@@ -111,6 +125,7 @@ impl History {
 
 /// Checks every stored message for every group.
 pub fn check_outcomes(connection: &Connection, state: &State) {
+    super::ids::check_ids(connection, state);
     for place in state.places().iter().filter(|place| state.is_reader(place)) {
         let (Place { queue, group, partition_id, .. }, stored) = (place, state.partition(place).stored());
         let rows = connection.read_rows(&format!(

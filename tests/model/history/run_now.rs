@@ -18,7 +18,7 @@ impl History {
         for place in state.places() {
             let stored = state.partition(&place).stored();
             for (n, message) in stored.iter().enumerate() {
-                let target = (place.clone(), message.offset, message.id.clone());
+                let target = (place.clone(), message.offset, message.clone());
                 if self.is_resting(&state, &place, message.offset).is_possible() {
                     resting.push(target);
                 } else if n + 4 >= stored.len() {
@@ -27,7 +27,8 @@ impl History {
             }
         }
         let target = self.random.any(&resting).filter(|_| !self.random.once_in(5));
-        let Some((place, offset, id)) = target.or_else(|| self.random.any(&others)) else { return };
+        let Some((place, offset, message)) = target.or_else(|| self.random.any(&others)) else { return };
+        let Some(id) = self.id_of(&state, &place, &message) else { return };
         let (queue, group) = (place.queue, place.group);
         let sql = format!("SELECT queen.run_now('{queue}', '{id}', '{group}') -- offset {offset} of {place}");
         let Some(result) = self.call(&sql) else { return };

@@ -5,7 +5,7 @@ use super::work::Hold;
 use super::{History, literal};
 use crate::connection::Json;
 use crate::reference::duplicates::Unique;
-use crate::reference::{Name, State, Timer};
+use crate::reference::{Alias, Name, State, Timer};
 use crate::time::{Answer, MILLISECOND, Moment};
 
 impl History {
@@ -56,6 +56,9 @@ impl History {
         let key = (push.queue, key.map_or(id.clone(), str::to_owned));
         let expected = if state.timers.contains_key(&key) { "rescheduled" } else { "scheduled" };
         ensure_same!(status, expected, "the status of a timer");
+        if let Some(old) = state.timers.get(&key).and_then(|old| old.push.message_id.clone()).filter(|old| *old != id) {
+            self.note_alias(old, Alias { queue: push.queue, originals: vec![id.clone()], is_replaced: true });
+        }
         push.message_id = Some(id);
         let timer = Timer { push, due, may_be_postponed: false };
         self.hold(Hold::Timer(key.0, key.1.clone()));

@@ -36,6 +36,10 @@ pub struct State {
     pub copied: BTreeMap<String, (Name, Name)>,
     /// The ids of the messages of which a dead letter was replayed.
     pub replayed: BTreeSet<String>,
+    /// The queue and the id of the last replay, by the id of the dead message and its group.
+    pub replays: BTreeMap<(String, Name), (Name, String)>,
+    /// By the ids that pushes have returned, and that no message has got.
+    pub aliases: BTreeMap<String, Alias>,
     /// By the number in the payload of their last job.
     pub flows: BTreeMap<i64, Flow>,
     /// The pops that count towards a rate limit.
@@ -43,6 +47,15 @@ pub struct State {
     pub polls: Vec<Poll>,
     /// Whether the database behaves like release 0.0.1.
     pub is_compatible: bool,
+}
+
+/// A dropped duplicate, or a replaced timer.
+#[derive(Clone)]
+pub struct Alias {
+    pub queue: Name,
+    /// It leads to one of these.
+    pub originals: Vec<String>,
+    pub is_replaced: bool,
 }
 
 /// A pop of new messages from the queues whose option has this value.

@@ -44,6 +44,10 @@ pub struct Flow {
     pub group: Option<Name>,
     pub is_sealed: bool,
     pub is_cancelled: bool,
+    /// Whether it was cancelled whole.
+    pub is_closed: bool,
+    pub keeps_members: bool,
+    pub stops: bool,
     /// Set when it has ended.
     pub counts: Option<Value>,
     /// By the number of their push.
@@ -63,6 +67,14 @@ pub struct Member {
 }
 
 impl Flow {
+    pub fn takes_members(&self) -> bool {
+        self.counts.is_none() && !self.is_closed
+    }
+
+    pub fn may_await_replay(&self, member: &Member) -> bool {
+        (self.stops && member.outcomes.last() >= Some(&Outcome::Expired)) || member.outcomes.len() == Outcome::ALL.len()
+    }
+
     pub fn keeps_last_job(&self) -> bool {
         self.counts.is_none() && !self.is_cancelled
     }
@@ -97,6 +109,9 @@ impl State {
     pub fn observe(&self, flow: &Flow, mut member: Member, if_missing: Outcome) -> Member {
         let is_later = self.timers.values().any(|timer| timer.push.message_id.as_ref() == Some(&member.id))
             || self.flows.values().any(|child| child.id == member.id && child.keeps_last_job());
+        if flow.keeps_members && self.replayed.contains(&member.id) {
+            member.outcomes.extend(Outcome::ALL);
+        }
         if member.is_gone || is_later {
             return member;
         }
@@ -111,9 +126,11 @@ impl State {
         let readers = places.iter().filter(|place| flow.group.is_some() || self.is_reader(place));
         let least: Option<Outcomes> = readers.map(|place| outcomes(place)?.pop_first()).collect();
         if let Some(least) = &least {
-            member
-                .outcomes
-                .extend(places.iter().filter_map(outcomes).flatten().filter(|one| Some(one) >= least.last()));
+            // The skip of a seek ranks like a cancel.
+            let highest_rank = |one: Outcome| if one == Outcome::Skipped { Outcome::Cancelled } else { one };
+            member.outcomes.extend(
+                places.iter().filter_map(outcomes).flatten().filter(|&one| Some(&highest_rank(one)) >= least.last()),
+            );
         }
         member.has_surely_ended =
             least.is_some_and(|least| !least.is_empty()) && places.iter().all(|place| outcomes(place).is_some());

@@ -19,6 +19,16 @@ impl Counts {
         self.0[outcome as usize] += 1;
     }
 
+    /// Undoes [`Self::add`].
+    pub fn remove(&mut self, outcome: Outcome) {
+        self.0[outcome as usize] -= 1;
+    }
+
+    /// Returns whether a member has ended in one of these ways.
+    pub fn has(self, is_wanted: impl Fn(Outcome) -> bool) -> bool {
+        Outcome::ALL.into_iter().any(|outcome| is_wanted(outcome) && self.0[outcome as usize] > 0)
+    }
+
     /// Returns their sum.
     pub fn total(self) -> i64 {
         self.0.iter().sum()
@@ -37,6 +47,11 @@ pub fn member_headers(headers: Option<&str>, flow_id: u128) -> String {
     headers.and_then(Headers::parse).unwrap_or_default().with(&[(FLOW_ID, id::format(flow_id))])
 }
 
+/// Returns the flow that the headers of a member name.
+pub fn flow_of(headers: Option<&str>) -> Option<u128> {
+    id::parse_canonical(&Headers::parse(headers?)?.get(FLOW_ID)?)
+}
+
 /// Returns the pause after time that was spent on members which had not ended, so that looking takes a tenth of a core
 /// at most. Times are microseconds.
 pub fn pause_after(in_vain: i64) -> i64 {
@@ -46,6 +61,17 @@ pub fn pause_after(in_vain: i64) -> i64 {
 /// Returns the pause after all members were looked at, if none has ended for `quiet_for`.
 pub fn pause_between_rounds(quiet_for: i64) -> i64 {
     (quiet_for / 10).clamp(50_000, 10_000_000)
+}
+
+/// Up to this many open flows are cheap enough to look at in rounds.
+pub const FEW_FLOWS: i64 = 100;
+
+/// More open flows than this do not lengthen a [`pause_while_parked`].
+pub const MANY_FLOWS: i64 = 30_000;
+
+/// Returns the pause of a flow that is woken when it can go on. All such flows together are looked at 50 times a second.
+pub fn pause_while_parked(quiet_for: i64, open_flows: i64) -> i64 {
+    quiet_for.min(open_flows * 20_000).max(pause_between_rounds(quiet_for))
 }
 
 #[cfg(test)]

@@ -6,4 +6,6 @@ pub mod flow;
 pub mod job_filter;
 pub mod job_queue;
 pub mod outcome;
+pub mod refusal;
+pub mod stall;
 pub mod worker_report;

@@ -9,7 +9,7 @@ pub const SHOW_PAYLOAD: &str = "x-show-payload";
 /// Maximum length of the JSON text of a result, or of a job's progress.
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
 
-/// How a message has ended for a group. Of several groups, the greatest counts.
+/// How a message has ended for a group. Of several groups, the greatest [rank](Outcome::rank) counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Outcome {
     /// The group was moved past it, or began behind it.
@@ -41,6 +41,17 @@ impl Outcome {
             Self::Expired => "expired",
             Self::Dead => "dead",
         }
+    }
+
+    /// Orders the outcomes of several groups. A group that has only begun behind a message changes nothing, but one that a person
+    /// has moved past it has not done its work.
+    pub fn rank(self, is_by_person: bool) -> (Self, Self) {
+        (if self == Self::Skipped && is_by_person { Self::Cancelled } else { self }, self)
+    }
+
+    /// Returns whether the message can have a dead letter.
+    pub fn is_death(self) -> bool {
+        matches!(self, Self::Dead | Self::Expired)
     }
 
     /// Reads a stored word.

@@ -29,8 +29,8 @@ pub fn hops(by_broker: bool, transaction_id: &str, headers: Option<&Headers<'_>>
 /// Returns the headers for a new replay of a message, and the number of replays since the original message.
 ///
 /// The arguments describe the message that is being replayed: its headers (a JSON object), its ids, and how often it
-/// was replayed before (see [`hops`]). Other headers are copied unchanged, but a replay is no member of a flow, which
-/// has counted the message as dead.
+/// was replayed before (see [`hops`]). Other headers are copied unchanged, but for that of a flow, which
+/// waits for a replay only if it keeps its members.
 pub fn for_replay(headers: Option<&str>, message_id: &str, transaction_id: &str, hops: i32) -> (String, i32) {
     let headers = headers.and_then(Headers::parse).unwrap_or_default();
     let (hops, original_id, original_transaction_id) =

@@ -4,6 +4,7 @@ use super::{Place, Search, StoredJob};
 use crate::broker::inspect::received::{Page, Span};
 use crate::error::Result;
 use crate::tables::failed_attempt;
+use crate::tables::job_value::{self, Kind};
 use crate::tables::queue::Queue;
 use queen_core::jobs::job_filter::{JobCursor, LiveState, job_type};
 use queen_core::names;
@@ -27,6 +28,8 @@ pub struct Job {
     pub timer_key: Option<String>,
     pub job_type: Option<String>,
     pub arguments: Option<String>,
+    /// Only while it runs.
+    pub progress: Option<String>,
     pub error: Option<String>,
     pub traceback: Option<String>,
     pub failed_at: Option<i64>,
@@ -175,6 +178,14 @@ fn describe(search: &Search<'_>, place: Place<'_>, stored: &StoredJob<'_>) -> Op
         is_ordered: !is_parallel,
         ..with_payload(search, Some(place.queue), frame.payload, frame.encrypted)
     };
+    if span.state == LiveState::Running
+        && let Some(group) = place.group
+        && let Some(value) =
+            job_value::find(search.tables, (group.gid, place.partition.pid), stored.offset, Kind::Progress)
+        && let Some(json) = value.json
+    {
+        job.progress = with_payload(search, Some(place.queue), json.as_bytes(), value.is_encrypted).arguments;
+    }
     if let Some(failure) = failed_attempt::of_delivery(search.tables, &span.delivery, stored.offset) {
         job.job_type = failure.job.or(job.job_type);
         (job.error, job.traceback, job.failed_at) = (failure.error, failure.traceback, Some(failure.failed_at));

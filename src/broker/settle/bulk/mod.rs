@@ -3,7 +3,7 @@
 //! An action searches each partition without a lock, and then changes the matches. It skips the rows that other
 //! transactions have locked, because workers lock them in any order.
 
-mod stored;
+pub mod stored;
 
 use super::run_now::would_be_duplicate;
 use crate::broker::groups::subscribe;
@@ -13,7 +13,7 @@ use crate::error::{ErrorKind, Result, error};
 use crate::pg::{clock, transaction};
 use crate::settings;
 use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{dlq_event, timer_selection};
+use crate::tables::{dlq_event, flow_wait, timer_selection};
 use queen_core::jobs::job_filter::LiveState;
 use queen_core::names;
 use queen_core::options::DeadLetterPayload;
@@ -51,7 +51,7 @@ impl Tally {
         self.changed + self.left.values().sum::<usize>()
     }
 
-    fn leave(&mut self, reason: Reason, jobs: usize) {
+    pub fn leave(&mut self, reason: Reason, jobs: usize) {
         if jobs > 0 {
             *self.left.entry(reason).or_default() += jobs;
         }
@@ -132,7 +132,7 @@ impl Bulk<'_> {
         let consumer = Consumer { tables, queue, partition, group };
         transaction::wake_consumers(queue.qid);
         Ok(match self.action {
-            Action::Cancel => stored::cancel(&consumer, offsets, self.search.filter, actor),
+            Action::Cancel => stored::cancel(&consumer, offsets, |state| self.search.filter.has_state(state), actor),
             Action::RunNow => stored::end_pauses(&consumer, offsets),
         })
     }
@@ -156,6 +156,7 @@ impl Bulk<'_> {
             let ids: Vec<u128> = batch[duplicates..].iter().map(|&(id, _)| id).collect();
             self.apply(ids.len(), tally, || {
                 transaction::wake_worker_at(now);
+                flow_wait::wake_for(*tenant, self.queue, ids.iter().copied());
                 Ok(match self.action {
                     Action::Cancel => timer_selection::cancel(self.queue, &ids),
                     Action::RunNow => timer_selection::make_due(self.queue, &ids),

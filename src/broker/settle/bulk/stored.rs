@@ -10,20 +10,19 @@ use crate::pg::clock;
 use crate::pg::row::{IfLocked, Lock};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::outcome;
-use queen_core::jobs::job_filter::{JobFilter, LiveState};
+use queen_core::jobs::job_filter::LiveState;
 use queen_core::jobs::outcome::Outcome;
 
 /// Pops of the partition wait meanwhile, so no message begins to run between the check of its state and its cancel.
-pub(super) fn cancel(consumer: &Consumer<'_>, offsets: &[i64], filter: &JobFilter, actor: &str) -> usize {
+pub fn cancel(consumer: &Consumer<'_>, offsets: &[i64], is_wanted: impl Fn(LiveState) -> bool, actor: &str) -> usize {
     let Some(mut held) = consumer.is_parallel().then(|| HeldReceived::lock(consumer, IfLocked::Skip)).flatten() else {
         return 0;
     };
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let unreceived =
-        if filter.has_state(LiveState::Waiting) { take_unreceived(&mut held, offsets) } else { Vec::new() };
+    let unreceived = if is_wanted(LiveState::Waiting) { take_unreceived(&mut held, offsets) } else { Vec::new() };
     delivery_hints::write_position(consumer, &held);
     let mut deliveries = delivery::of_partition(tables, gid, pid);
-    deliveries.retain(|one| filter.has_state(Span::of(consumer, *one, clock::now()).state));
+    deliveries.retain(|one| is_wanted(Span::of(consumer, *one, clock::now()).state));
     for (first, last) in unreceived {
         let size = 1 + (last - first) / MAX_EARLIER_ROWS;
         let part = |first| Delivery::new(gid, pid, clock::now(), first, last.min(first + size - 1));

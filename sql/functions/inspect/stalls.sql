@@ -1,0 +1,25 @@
+-- Lists the groups, schedules and flows in which work is open and due, but nothing has ended for 30 minutes.
+--
+-- A job that has reported progress in that time, a paused group, a retry after a failure and a job for later are no stall. Neither is
+-- a backlog, which queen.status reports as behind. A schedule is stalled if it skips its times for such a job.
+--
+-- The call looks at up to 200 partitions of a group, 20 flows, and 200 members of each. Only housekeeping notices that other jobs of a
+-- group end, and that jobs are given back, or deferred in an ordered partition.
+--
+-- Arguments:
+--   of_queues  Look only at the groups of these queues. NULL means all. It does not apply to schedules and flows.
+-- Result: what is group, schedule or flow. For the last two, queue, consumer_group and message_id describe the job that holds them up.
+--         cause is running, deferred (workers keep putting it off), or unread (no such group reads it).
+-- Errors: None.
+-- Example: SELECT what, queue, cause, since FROM queen.stalls();
+-- Tables: Those of depths; queen.flow, queen.watched_job, queen.schedule_run, queen.job_value, queen.group_pace (read).
+-- Locks: None.
+CREATE FUNCTION queen.stalls(
+    of_queues text[] DEFAULT NULL
+)
+    RETURNS TABLE (what text, queue text, consumer_group text, cause text, since timestamptz, name text, flow_id uuid, message_id uuid)
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100 ROWS 100
+    AS 'MODULE_PATHNAME', 'queen_stalls';
+
+REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.stalls(text[]) TO queen_viewer, queen_sidecar;

@@ -1,0 +1,24 @@
+-- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
+--
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for.
+--
+-- Arguments:
+--   flow_id  As in queen.flow_members.
+-- Result: {"cancelled", "left"}. A job counts once for each group. left counts those that go on, and a WARNING names them:
+--         - ordered: they are in an ordered partition.
+--         - busy: another transaction is changing them. Call again.
+--         - duplicate: their push was a duplicate, so the job is also somebody else's.
+--         - noGroup: no group of the flow reads them yet.
+-- Errors: 22023 (there is no such flow).
+-- Example: SELECT queen.cancel_flow(queen.open_flow('reports', '{}'));
+-- Tables: Those of cancel_jobs; queen.flow (written); queen.watched_job, queen.flow_member (read).
+-- Locks: Those of cancel_jobs. The call waits for open transactions that have added members.
+CREATE FUNCTION queen.cancel_flow(
+    flow_id uuid
+)
+    RETURNS jsonb
+    LANGUAGE c VOLATILE PARALLEL UNSAFE COST 100
+    AS 'MODULE_PATHNAME', 'queen_cancel_flow';
+
+REVOKE ALL ON FUNCTION queen.cancel_flow(uuid) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION queen.cancel_flow(uuid) TO queen_producer, queen_operator, queen_sidecar;

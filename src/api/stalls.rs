@@ -1,0 +1,66 @@
+//! The SQL function that lists stalls.
+
+use crate::broker::inspect::stalls::{self, Stall};
+use crate::broker::outcomes::watch::Lookouts;
+use crate::error::Result;
+use crate::pg::clock;
+use crate::pg::datum::Value;
+use crate::pg::function_arguments::arguments;
+use crate::pg::function_call::Call;
+use crate::pg::table::Tables;
+use crate::settings;
+use crate::tables::watched_job::{self, SCHEDULES};
+use crate::tables::{flow, queue, schedule_run, subscription};
+use pgrx::pg_sys::Datum;
+use queen_core::jobs::stall::STALL_TIME;
+
+const MAX_FLOWS: i64 = 20;
+
+arguments! {
+    pub struct StallArguments<'a> {
+        of_queues: Option<Vec<Option<&'a str>>>,
+    }
+}
+
+pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
+    let (tables, tenant, mut rows) = (&Tables::default(), settings::tenant()?, call.rows());
+    let mut put = |what, stall: Stall, name: Option<&str>, flow_id, message_id| {
+        rows.put(&[
+            Value::Text(what),
+            Value::Text(&stall.queue),
+            Value::opt_text(stall.group.as_deref()),
+            Value::Text(stall.cause.as_str()),
+            Value::Time(stall.since),
+            Value::opt_text(name),
+            Value::opt_uuid(flow_id),
+            Value::opt_uuid(message_id),
+        ]);
+    };
+    let queues = match args.of_queues {
+        Some(names) => {
+            names.into_iter().flatten().filter_map(|name| queue::find(tables, tenant, name).transpose()).collect()
+        }
+        None => queue::of_tenant(tables, tenant),
+    };
+    for queue in queues? {
+        for group in subscription::of_queue(tables, queue.qid) {
+            stalls::of_group(tables, &queue, &group)?
+                .into_iter()
+                .for_each(|stall| put("group", stall, None, None, None));
+        }
+    }
+    let (long_ago, mut queues) = (clock::now() - STALL_TIME, Lookouts::new(tables));
+    for (name, id) in schedule_run::blocking(tenant, long_ago) {
+        if let Some((_, run)) = watched_job::of_watcher(tables, SCHEDULES, id..=id, 1).pop()
+            && let Some(stall) = stalls::of_job(&mut queues, &run)
+        {
+            put("schedule", stall, Some(&name), None, Some(id));
+        }
+    }
+    for (flow_id, name) in flow::quiet(tenant, long_ago, MAX_FLOWS) {
+        if let Some((id, stall)) = stalls::of_flow(tables, flow_id) {
+            put("flow", stall, name.as_deref(), Some(flow_id), Some(id));
+        }
+    }
+    rows.done()
+}

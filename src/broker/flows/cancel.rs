@@ -1,0 +1,149 @@
+//! Cancels a flow whole: its last job, its members for all their groups, and the flows among them.
+
+use crate::broker::groups::subscribe;
+use crate::broker::outcomes::job_id::{self, Job, Replacements};
+use crate::broker::outcomes::watch::Lookout;
+use crate::broker::position::ConsumerRows;
+use crate::broker::position::progress::State;
+use crate::broker::produce::message::TransactionPhase;
+use crate::broker::produce::pending;
+use crate::broker::settle::bulk::{Reason, Tally, stored};
+use crate::error::Result;
+use crate::pg::lock_timeout::yielding;
+use crate::pg::table::Tables;
+use crate::pg::transaction;
+use crate::settings;
+use crate::tables::flow::{self, Found};
+use crate::tables::flow_member::{self, Kind};
+use crate::tables::subscription::{self, QUEUE_MODE};
+use crate::tables::{dlq_event, flow_wait, queue, timer_selection, watched_job};
+use queen_core::id;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub fn cancel(tenant: u128, flow: &Found) -> Result<Tally> {
+    pending::append_all(TransactionPhase::Running)?;
+    // A member that adds others locks its flows in any order.
+    let tally = yielding(|| {
+        let tables = Tables::default();
+        let mut work = Cancellation {
+            tables: &tables,
+            tenant,
+            tally: Tally::default(),
+            jobs: BTreeMap::new(),
+            shared: BTreeSet::new(),
+        };
+        work.close_flows(flow)?;
+        work.cancel_jobs()
+    })?;
+    if tally.changed > 0 {
+        let detail = json!({"filter": {"flowId": id::format(flow.flow_id)}, "matched": tally.matched(), "changed": tally.changed, "left": tally.left});
+        dlq_event::note("jobs_cancelled", None, Some(&flow.queue), &detail);
+    }
+    Ok(tally)
+}
+
+struct Cancellation<'a> {
+    tables: &'a Tables,
+    tenant: u128,
+    tally: Tally,
+    /// The ids to cancel, by queue and group.
+    jobs: BTreeMap<(String, Option<String>), BTreeSet<u128>>,
+    /// The originals of members that were duplicates. Their own producers still want them.
+    shared: BTreeSet<u128>,
+}
+
+impl Cancellation<'_> {
+    fn add(&mut self, queue: String, group: Option<String>, message_id: u128) {
+        self.jobs.entry((queue, group)).or_default().insert(message_id);
+    }
+
+    /// Drops the last jobs of a flow and its descendants, and collects their members.
+    fn close_flows(&mut self, top: &Found) -> Result<()> {
+        let (tables, tenant, mut flows) = (self.tables, self.tenant, vec![top.clone()]);
+        while let Some(Found { flow_id, queue, group, .. }) = flows.pop() {
+            flow::close(flow_id);
+            if flow::cancel(tenant, &queue, Some(flow_id)) {
+                self.tally.changed += 1;
+            } else {
+                let add = |job: &Job| {
+                    self.add(job.queue.clone(), None, job.message_id);
+                    Ok(())
+                };
+                job_id::resolve(tables, &Job::new(tenant, &queue, flow_id, None), Replacements::Ignore, add, |()| {
+                    true
+                })?;
+            }
+            flow_wait::wake_for(tenant, &queue, [flow_id]);
+            flow_wait::wake(tables, flow_id);
+            for (_, job) in watched_job::of_watcher(tables, flow_id, 0..=u128::MAX, usize::MAX) {
+                if job.is_duplicate {
+                    self.shared.insert(job.message_id);
+                } else {
+                    self.add(job.queue, job.group, job.message_id);
+                }
+            }
+            for (_, replay) in flow_member::of_flow(tables, flow_id, Kind::NewReplay..=Kind::Replay, usize::MAX) {
+                self.add(replay.queue, group.clone(), replay.message_id);
+            }
+            flows.extend(flow::open_children(flow_id).into_iter().filter_map(|child| flow::find(tenant, child)));
+        }
+        Ok(())
+    }
+
+    fn cancel_jobs(mut self) -> Result<Tally> {
+        let (tables, tenant, actor) = (self.tables, self.tenant, settings::actor()?);
+        let mut offsets = BTreeMap::new();
+        for ((queue, group), ids) in std::mem::take(&mut self.jobs) {
+            self.shared.retain(|id| !ids.contains(id));
+            // Timers come first, so that one that fires meanwhile is found in its partition.
+            self.tally.changed += timer_selection::cancel(&queue, &Vec::from_iter(ids.iter().copied()));
+            self.tally.leave(Reason::Busy, flow::not_stored_yet(ids.iter().copied()).len());
+            self.find_unsettled(&queue, group.as_deref(), &ids, &mut offsets)?;
+        }
+        self.tally.leave(Reason::Duplicate, self.shared.len());
+        for ((gid, pid), offsets) in offsets {
+            let Some(rows) = ConsumerRows::find(tables, tenant, gid, pid)? else { continue };
+            let (consumer, offsets) = (rows.consumer(tables), Vec::from_iter(offsets));
+            transaction::wake_consumers(consumer.queue.qid);
+            let changed = stored::cancel(&consumer, &offsets, |_| true, &actor);
+            self.tally.changed += changed;
+            self.tally.leave(
+                if consumer.is_parallel() { Reason::Busy } else { Reason::Ordered },
+                offsets.len().saturating_sub(changed),
+            );
+        }
+        Ok(self.tally)
+    }
+
+    /// Adds the offsets of the messages to those of their groups and partitions.
+    fn find_unsettled(
+        &mut self,
+        name: &str,
+        group: Option<&str>,
+        ids: &BTreeSet<u128>,
+        offsets: &mut BTreeMap<(i64, i64), BTreeSet<i64>>,
+    ) -> Result<()> {
+        let (tables, tenant) = (self.tables, self.tenant);
+        let Some(queue) = queue::find(tables, tenant, name)? else { return Ok(()) };
+        let mut lookout = Lookout::new(tables, queue.clone());
+        // As for a single cancel, a queue without groups gets the default one.
+        if subscription::of_queue(tables, queue.qid).is_empty()
+            && ids.iter().any(|&id| matches!(lookout.fate(id, None), Ok(Some(_))))
+        {
+            subscribe::for_cancel(tables, &queue, group.unwrap_or(QUEUE_MODE))?;
+            lookout = Lookout::new(tables, queue);
+        }
+        for &id in ids {
+            pgrx::check_for_interrupts!();
+            lookout.visit(id, group, |_, place, readers, _| {
+                self.tally.leave(Reason::NoGroup, readers.is_empty().into());
+                for reader in readers.iter().filter(|reader| !matches!(reader.state_of(place.offset), State::Settled)) {
+                    offsets.entry(reader.ids()).or_default().insert(place.offset);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}

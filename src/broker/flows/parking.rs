@@ -1,0 +1,131 @@
+//! Keeps many flows that wait from delaying the others. A flow that cannot end yet is **parked**: it is looked at rarely, and woken
+//! when its first member can go on. So a wake-up that is lost only costs time.
+
+use super::members::Verdict;
+use crate::broker::outcomes::watch::{Lookout, Lookouts};
+use crate::broker::position::Consumer;
+use crate::broker::position::progress::State;
+use crate::pg::clock;
+use crate::pg::row::Tid;
+use crate::pg::table::Tables;
+use crate::tables::flow_turn::{self, Counting};
+use crate::tables::flow_wait::{self, Line};
+use crate::tables::{partition, queue, segment, watched_job};
+use queen_core::jobs::flow::{FEW_FLOWS, MANY_FLOWS, pause_between_rounds, pause_while_parked};
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+/// Time between two looks at the positions of groups.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Length of such a look, in microseconds. The next one goes on with the other partitions.
+const LOOK_TIME: i64 = 10_000;
+
+/// Number of flows that a look wakes for one line.
+const MAX_WOKEN: usize = 100;
+
+/// How long the number of open flows holds, in microseconds.
+const COUNT_INTERVAL: i64 = 1_000_000;
+
+thread_local! {
+    /// The steady time of the next look, and the last line that was visited.
+    static NEXT_LOOK: RefCell<(i64, Line)> = RefCell::default();
+    static COUNTED: Cell<Option<(i64, Parking)>> = const { Cell::new(None) };
+}
+
+#[derive(Clone, Copy)]
+pub struct Parking {
+    open_flows: i64,
+}
+
+impl Parking {
+    pub fn now() -> Self {
+        let known =
+            COUNTED.get().filter(|(at, last)| last.open_flows > FEW_FLOWS && clock::steady() - at < COUNT_INTERVAL);
+        let counted =
+            known.unwrap_or_else(|| (clock::steady(), Parking { open_flows: flow_turn::count_open(MANY_FLOWS) }));
+        COUNTED.set(Some(counted));
+        counted.1
+    }
+
+    /// Returns the pause of a flow whose members were all looked at.
+    pub fn pause(self, tables: &Tables, flow: &Counting, verdict: Verdict) -> i64 {
+        let quiet_for = clock::now() - flow.changed_at;
+        let may_park = self.open_flows > FEW_FLOWS && verdict == Verdict::Wait;
+        let longest = if may_park { park(tables, flow) } else { 0 };
+        longest.clamp(pause_between_rounds(quiet_for), pause_while_parked(quiet_for, self.open_flows))
+    }
+}
+
+/// Returns how long the flow cannot end unless it is woken.
+fn park(tables: &Tables, flow: &Counting) -> i64 {
+    // The seal wakes it, or a replay.
+    let Some((_, first)) = watched_job::of_watcher(tables, flow.flow_id, 0..=u128::MAX, 1).pop() else {
+        return i64::MAX;
+    };
+    let stored = Lookouts::new(tables).visit(&first, |partition, place, readers| {
+        if !have_reached(readers, place.offset) {
+            Line { pid: partition.pid, group: first.group.clone().unwrap_or_default() }.join(
+                tables,
+                place.offset,
+                flow.flow_id,
+            );
+            return Some(i64::MAX);
+        }
+        let rest = |reader: &Consumer<'_>| match reader.delivery_state_of(place.offset) {
+            State::Unsettled(delivery) if delivery.lease.is_none() => delivery.due_at.saturating_sub(clock::now()),
+            _ => 0,
+        };
+        readers.iter().map(rest).max()
+    });
+    // A scheduled member wakes it when it is stored or cancelled.
+    stored.unwrap_or(if first.outcome.is_none() { i64::MAX } else { 0 })
+}
+
+fn have_reached(readers: &[Consumer<'_>], offset: i64) -> bool {
+    !readers.is_empty() && !readers.iter().any(|reader| matches!(reader.state_of(offset), State::Unreceived))
+}
+
+pub fn time_to_next_look() -> Duration {
+    Line::default().next(&Tables::default()).map_or(Duration::MAX, |_| LOOK_INTERVAL)
+}
+
+/// Returns the flows that can go on, with their rows of `flow_wait`. Writes nothing.
+pub fn look() -> Vec<(Tid, u128)> {
+    let (tables, began) = (Tables::default(), clock::steady());
+    let mut reached = Line::default().reached(&tables, MAX_WOKEN, |_| true);
+    let (due_at, mut line) = NEXT_LOOK.with_borrow(Clone::clone);
+    if began >= due_at {
+        while clock::steady() < began + LOOK_TIME && reached.len() < 2 * MAX_WOKEN {
+            line = line.next(&tables).unwrap_or_default();
+            if line.pid == 0 {
+                break;
+            }
+            reached.extend(reached_in(&tables, &line));
+        }
+        NEXT_LOOK.set((
+            if reached.len() < MAX_WOKEN { began + 9 * (clock::steady() - began).min(LOOK_TIME) } else { 0 },
+            line,
+        ));
+    }
+    reached
+}
+
+fn reached_in(tables: &Tables, line: &Line) -> Vec<(Tid, u128)> {
+    let place =
+        partition::by_pid(tables, line.pid).and_then(|found| Some((queue::by_qid(tables, found.qid).ok()??, found)));
+    let Some((queue, partition)) = place else { return line.reached(tables, MAX_WOKEN, |_| true) };
+    let (trimmed, group) =
+        (segment::trimmed(tables, line.pid), Some(line.group.as_str()).filter(|name| !name.is_empty()));
+    Lookout::new(tables, queue).with_readers(&partition, group, |readers| {
+        line.reached(tables, MAX_WOKEN, |offset| offset <= trimmed || have_reached(readers, offset))
+    })
+}
+
+pub fn wake(tables: &Tables, reached: &[(Tid, u128)]) {
+    for same in reached.chunk_by(|(_, a), (_, b)| a == b) {
+        if flow_turn::wake(same[0].1, clock::now()) {
+            same.iter().for_each(|&(tid, flow_id)| flow_wait::delete(tables, tid, flow_id));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Leads from an id that a push has returned to the message that does the job now: through duplicates, replaced timers,
+//! replays and repairs. Every call that takes the id of a job uses [`resolve`].
+
+use super::watch::{Fate, Lookout};
+use crate::error::Result;
+use crate::pg::table::Tables;
+use crate::tables::message_fate::{self, Event};
+use crate::tables::subscription::{self, QUEUE_MODE};
+use crate::tables::{job_alias, queue};
+
+#[derive(Clone)]
+pub struct Job {
+    pub tenant: u128,
+    pub queue: String,
+    pub message_id: u128,
+    /// `None` if the caller has named none, or if the queue of a replay lacks that group.
+    pub group: Option<String>,
+}
+
+/// Whether the id of a timer leads to the one that has replaced it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Replacements {
+    Follow,
+    Ignore,
+}
+
+impl Job {
+    pub fn new(tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -> Self {
+        Self { tenant, queue: queue.to_owned(), message_id, group: group.map(str::to_owned) }
+    }
+
+    /// Returns the named group, or else all groups of the queue.
+    pub fn groups(&self, tables: &Tables) -> Result<Vec<String>> {
+        let (None, Some(queue)) = (&self.group, queue::find(tables, self.tenant, &self.queue)?) else {
+            return Ok(self.group.iter().cloned().collect());
+        };
+        Ok(subscription::of_queue(tables, queue.qid).into_iter().map(|group| group.name).collect())
+    }
+
+    /// Returns the named group, the queue's only one, or else the default group.
+    pub fn one_group(&self, tables: &Tables) -> Result<String> {
+        Ok(<[String; 1]>::try_from(self.groups(tables)?).map_or_else(|_| QUEUE_MODE.to_owned(), |[only]| only))
+    }
+
+    /// Returns the message that has taken over from this one, which is missing or settled. `asked` is the caller's group.
+    fn successor(&self, tables: &Tables, asked: Option<&str>, replacements: Replacements) -> Result<Option<Job>> {
+        let (tenant, group) = (self.tenant, self.group.as_deref());
+        if let Some(alias) = job_alias::find(tables, tenant, self.message_id).filter(|alias| alias.queue == self.queue)
+        {
+            let is_followed = replacements == Replacements::Follow || !alias.is_replaced();
+            return Ok(is_followed.then(|| Job { message_id: alias.leads_to, ..self.clone() }));
+        }
+        let Some(Event::Replayed { to_queue, as_message }) =
+            message_fate::last_event(tenant, &self.queue, group, self.message_id)
+        else {
+            return Ok(None);
+        };
+        // After a seek, the message itself may have ended in another way.
+        if let Some(queue) = queue::find(tables, tenant, &self.queue)?
+            && let Some(Fate::Ended(outcome)) = Lookout::new(tables, queue).fate(self.message_id, group)?
+            && !outcome.is_death()
+        {
+            return Ok(None);
+        }
+        let there = queue::find(tables, tenant, &to_queue)?;
+        let exists =
+            |name: &&str| there.as_ref().is_some_and(|queue| subscription::find(tables, queue.qid, name).is_some());
+        Ok(Some(Job::new(
+            tenant,
+            &to_queue,
+            as_message,
+            if to_queue == self.queue { group } else { asked.filter(exists) },
+        )))
+    }
+}
+
+/// Calls `visit` for a job, and for each successor while `may_go_on` accepts the answer. Returns the last answer. The step to a
+/// successor comes after the visit, so a job that moves on meanwhile is not missed.
+pub fn resolve<T>(
+    tables: &Tables,
+    asked: &Job,
+    replacements: Replacements,
+    mut visit: impl FnMut(&Job) -> Result<T>,
+    may_go_on: impl Fn(&T) -> bool,
+) -> Result<T> {
+    let mut job = asked.clone();
+    loop {
+        let answer = visit(&job)?;
+        match may_go_on(&answer)
+            .then(|| job.successor(tables, asked.group.as_deref(), replacements))
+            .transpose()?
+            .flatten()
+        {
+            Some(successor) => job = successor,
+            None => return Ok(answer),
+        }
+        pgrx::check_for_interrupts!();
+    }
+}

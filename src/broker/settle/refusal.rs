@@ -1,0 +1,50 @@
+//! Judges a job that a worker cannot run. [`queen_core::jobs::refusal`] has the rule.
+
+use crate::broker::position::Consumer;
+use crate::pg::table::Tables;
+use crate::pg::{clock, transaction};
+use crate::tables::{rate_window, refused_job, worker_report};
+use queen_core::events::ALL_TYPES;
+use queen_core::id;
+use queen_core::jobs::{claims, refusal};
+
+/// Returns whether a worker other than the asking one can run a job of this type.
+pub fn has_handler(
+    tables: &Tables,
+    tenant: u128,
+    queue: &str,
+    group: &str,
+    job_type: &str,
+    asking: Option<&str>,
+) -> bool {
+    let own_reports = asking.and_then(|name| worker_report::times(tables, tenant, name, group));
+    worker_report::able(tables, tenant, claims::heard_since(own_reports, clock::now())).iter().any(|worker| {
+        Some(&*worker.name) != asking
+            && worker.reads(queue, group)
+            && (worker.job_types.contains(job_type) || worker.job_types.contains(ALL_TYPES))
+    })
+}
+
+pub struct Refusal<'a> {
+    pub lease: u128,
+    pub worker: Option<&'a str>,
+    /// `None` if only the arguments do not fit.
+    pub job_type: Option<&'a str>,
+    pub wait: Option<i64>,
+}
+
+impl Refusal<'_> {
+    /// Returns the pause of a leased job, or `None` if it becomes a dead letter.
+    pub fn judge(&self, consumer: &Consumer<'_>, offset: i64) -> Option<i64> {
+        let Consumer { tables, queue, group, .. } = *consumer;
+        let noted = refused_job::add(tables, consumer.ids(), offset, self.lease);
+        if !noted.is_repeated
+            && let Some((limit, popped_at)) = consumer.options().rate().zip(id::unix_micros(self.lease))
+        {
+            rate_window::refund(tables, group.gid, limit, clock::from_unix(popped_at));
+            transaction::wake_some_consumers(queue.qid, 1);
+        }
+        let is_known = |job_type| has_handler(tables, queue.tenant, &queue.name, &group.name, job_type, self.worker);
+        refusal::pause(self.wait, clock::now() - noted.first_at, self.job_type.is_some_and(is_known))
+    }
+}

@@ -1,0 +1,88 @@
+//! Stores the ids that lead to another message, because their own was dropped as a duplicate, or replaced.
+
+use crate::pg::clock;
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Compare, Visibility, cmp, eq};
+use crate::pg::row::{Row, Tid};
+use crate::pg::table::Tables;
+
+const BY_ID: usize = 0;
+const BY_SERIES: usize = 1;
+const BY_CHECK: usize = 2;
+
+/// The least time between two checks of a duplicate's id, in microseconds.
+pub const CHECK_INTERVAL: i64 = 3_600_000_000;
+
+/// A timer can be replaced for ever, so its former ids end this many microseconds after their time.
+const REPLACED_KEPT_FOR: i64 = 7 * 86_400_000_000;
+
+pub struct Alias {
+    pub message_id: u128,
+    pub leads_to: u128,
+    pub tenant: u128,
+    pub check_at: i64,
+    series: i64,
+    replacement: i64,
+    pub queue: String,
+}
+
+impl Alias {
+    /// Returns the alias of a duplicate.
+    pub fn new(tenant: u128, queue: &str, message_id: u128, leads_to: u128) -> Self {
+        let check_at = clock::now() + CHECK_INTERVAL;
+        Self { message_id, leads_to, tenant, check_at, series: 0, replacement: 0, queue: queue.to_owned() }
+    }
+
+    pub fn is_replaced(&self) -> bool {
+        self.replacement > 0
+    }
+
+    fn read(row: &Row<'_>) -> Self {
+        let ([message_id, leads_to, tenant], [check_at, series, replacement]) =
+            ([0, 1, 2].map(|n| row.uuid(n)), [3, 4, 5].map(|n| row.int8(n)));
+        Self { message_id, leads_to, tenant, check_at, series, replacement, queue: row.text(6).to_owned() }
+    }
+
+    pub fn insert(&self, tables: &Tables) {
+        let [message_id, leads_to, tenant] = [self.message_id, self.leads_to, self.tenant].map(Value::Uuid);
+        let [series, replacement] = [self.series, self.replacement].map(Value::Int8);
+        let row =
+            [message_id, leads_to, tenant, Value::Time(self.check_at), series, replacement, Value::Text(&self.queue)];
+        tables.job_alias().borrow().insert(&row);
+    }
+
+    /// Stores the alias as the newest replacement of a timer, whose row the caller has locked.
+    pub fn insert_into_series(self, tables: &Tables, series: i64, due_at: i64) {
+        let (earlier, kept_until) = newest(tables, series).map_or((0, 0), |last| (last.replacement, last.check_at));
+        Self { series, replacement: earlier + 1, check_at: kept_until.max(due_at + REPLACED_KEPT_FOR), ..self }
+            .insert(tables);
+    }
+}
+
+fn newest(tables: &Tables, series: i64) -> Option<Alias> {
+    let table = tables.job_alias().borrow();
+    table
+        .scan(BY_SERIES, &[eq(1, Value::Int8(series))], Visibility::CommittedNow)
+        .backward()
+        .map(|row| Alias::read(&row))
+}
+
+/// For a replaced timer, this returns the last replacement, however many lie between.
+pub fn find(tables: &Tables, tenant: u128, message_id: u128) -> Option<Alias> {
+    let table = tables.job_alias().borrow();
+    let found = table
+        .scan(BY_ID, &[eq(1, Value::Uuid(message_id))], Visibility::LatestSnapshot)
+        .forward()
+        .map(|row| Alias::read(&row))?;
+    if found.is_replaced() { newest(tables, found.series) } else { Some(found) }.filter(|alias| alias.tenant == tenant)
+}
+
+/// Deletes and returns up to `limit` rows whose check is due.
+pub fn take_due(tables: &Tables, limit: usize) -> Vec<Alias> {
+    let table = tables.job_alias().borrow();
+    let mut scan =
+        table.scan(BY_CHECK, &[cmp(1, Compare::LessOrEqual, Value::Time(clock::now()))], Visibility::CommittedNow);
+    let due: Vec<(Tid, Alias)> =
+        std::iter::from_fn(|| scan.forward().map(|row| (row.tid, Alias::read(&row)))).take(limit).collect();
+    due.into_iter().filter_map(|(tid, alias)| table.delete_unless_locked(tid).then_some(alias)).collect()
+}

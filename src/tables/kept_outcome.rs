@@ -1,0 +1,64 @@
+//! Stores the outcomes and results of [listed](super::flow_member) messages that retention has deleted.
+
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Key, Visibility, eq};
+use crate::pg::spi;
+use crate::pg::table::Tables;
+use crate::tables::job_value::JobValue;
+use crate::tables::outcome::Ending;
+use crate::tables::queue::Queue;
+use queen_core::jobs::outcome::Outcome;
+
+pub struct KeptOutcome {
+    pub group: String,
+    pub ending: Ending,
+    pub result: Option<JobValue>,
+}
+
+fn keys(tenant: u128, queue: &str, message_id: u128) -> [Key<'_>; 3] {
+    [eq(1, Value::Uuid(tenant)), eq(2, Value::Text(queue)), eq(3, Value::Uuid(message_id))]
+}
+
+pub fn insert(tables: &Tables, queue: &Queue, partition: &str, message_id: u128, kept: KeptOutcome) {
+    let result = kept.result.unwrap_or_default();
+    tables.kept_outcome().borrow().insert(&[
+        Value::Uuid(queue.tenant),
+        Value::Uuid(message_id),
+        Value::opt_time(kept.ending.at),
+        Value::Bool(result.is_encrypted),
+        Value::Text(&queue.name),
+        Value::Text(partition),
+        Value::Text(&kept.group),
+        Value::Text(kept.ending.outcome.as_str()),
+        Value::opt_text(kept.ending.by.as_deref()),
+        Value::opt_text(result.json.as_deref()),
+        Value::opt_text(result.problem.as_deref()),
+    ]);
+}
+
+/// Returns a row for each group.
+pub fn find(tables: &Tables, tenant: u128, queue: &str, message_id: u128) -> Vec<KeptOutcome> {
+    let table = tables.kept_outcome().borrow();
+    let mut scan = table.scan(0, &keys(tenant, queue, message_id), Visibility::LatestSnapshot);
+    let next = || {
+        let row = scan.forward()?;
+        let [by, json, problem] = [8, 9, 10].map(|n| row.opt_text(n).map(str::to_owned));
+        let result =
+            row.has_value_from(9).then(|| JobValue { is_encrypted: row.bool(3), json, problem, ..JobValue::default() });
+        let ending = Ending { outcome: Outcome::from_stored(row.text(7)), by, at: row.opt_int8(2) };
+        Some(KeptOutcome { group: row.text(6).to_owned(), ending, result })
+    };
+    std::iter::from_fn(next).collect()
+}
+
+pub fn delete(tables: &Tables, tenant: u128, queue: &str, message_id: u128) {
+    super::group_offsets::delete_matching(&tables.kept_outcome().borrow(), &keys(tenant, queue, message_id));
+}
+
+/// Deletes the results of a queue, or of one partition. The outcomes stay, because flows may not have counted them.
+pub fn erase_results(tenant: u128, queue: &str, partition: Option<&str>) {
+    let statement = "UPDATE queen.kept_outcome SET value = NULL, is_encrypted = false, partition = '', \
+        problem = CASE WHEN coalesce(value, problem) IS NOT NULL THEN 'the result was deleted with its message' END \
+        WHERE tenant = $1 AND queue = $2 AND ($3 IS NULL OR partition = $3)";
+    spi::execute("deleting kept results", statement, &[spi::uuid(tenant).into(), queue.into(), partition.into()]);
+}

@@ -1,0 +1,31 @@
+//! Stores since when workers have given back a job that they cannot run. Only the holder of its lease writes a job's row.
+
+use crate::pg::datum::Value;
+use crate::pg::index_scan::{Visibility, eq};
+use crate::pg::table::Tables;
+use crate::pg::{clock, spi};
+
+pub struct Refusal {
+    pub first_at: i64,
+    /// Whether the job was refused before under the same lease.
+    pub is_repeated: bool,
+}
+
+pub fn add(tables: &Tables, (gid, pid): (i64, i64), offset: i64, lease: u128) -> Refusal {
+    let (table, now, [gid, pid, offset]) =
+        (tables.refused_job().borrow(), clock::now(), [gid, pid, offset].map(Value::Int8));
+    let mut scan = table.scan(0, &[eq(1, gid), eq(2, pid), eq(3, offset)], Visibility::CommittedNow);
+    let refusal = scan.backward().map_or(Refusal { first_at: now, is_repeated: false }, |last| {
+        let refusal = Refusal { first_at: last.int8(4).min(now), is_repeated: last.uuid(5) == lease };
+        table.delete_unless_locked(last.tid);
+        refusal
+    });
+    table.insert_next_state(&[gid, pid, offset, Value::Time(now), Value::Time(refusal.first_at), Value::Uuid(lease)]);
+    refusal
+}
+
+pub fn remove_old() {
+    let statement = "DELETE FROM queen.refused_job WHERE ctid = ANY (ARRAY( \
+        SELECT ctid FROM queen.refused_job WHERE at < now() - interval '24 hours' FOR UPDATE SKIP LOCKED))";
+    spi::execute("forgetting refused jobs", statement, &[]);
+}

@@ -1,0 +1,196 @@
+//! Flows that keep their members, stop at a failure, or are cancelled whole.
+
+use crate::job_ids::DAY;
+use crate::outcomes::{KEY, POP};
+use crate::support::{Db, quote};
+
+const POP_LAST: &str = "queen.pop('last', 'g', subscription_mode => 'all')";
+
+impl Db {
+    /// Returns a sealed flow with this option.
+    async fn flow_with(&self, option: &str, members: usize) -> String {
+        let flow = self.open_flow("").await;
+        self.run(&format!("SELECT queen.configure_flow({flow}, {option} => true)")).await;
+        self.run(&format!("SELECT queen.push_to_flow({flow}, 'q', to_jsonb(n)) FROM generate_series(1, {members}) n"))
+            .await;
+        self.seal(&flow).await;
+        flow
+    }
+
+    async fn members_of(&self, flow: &str) -> String {
+        let each = "concat_ws(' ', coalesce(outcome, state), result, error)";
+        self.rows(&format!("SELECT string_agg({each}, ', ') FROM queen.flow_members({flow})")).await
+    }
+
+    async fn cancel_whole(&self, flow: &str) -> String {
+        self.rows(&format!("SELECT c -> 'cancelled', c -> 'left' FROM queen.cancel_flow({flow}) c")).await
+    }
+}
+
+#[queen_tests::on_both_engines]
+async fn a_last_job_reads_its_members_after_retention_a_backlog_and_its_own_replay() {
+    let (db, clock) = Db::with_clock().await;
+    let flow = db.flow_with("keep_members", 4).await;
+    db.return_next(1).await;
+    db.settle_next("dlq").await;
+    db.return_next(9).await;
+    assert_eq!(db.last_jobs().await, "");
+    assert_eq!(db.members_of(&flow).await, "completed 1, dead no mailbox, completed 9, waiting");
+    db.replay_open().await;
+    db.settle_next("dlq").await;
+    assert_eq!(db.last_jobs().await, "");
+    db.return_next(4).await;
+    db.delete_all_messages().await;
+    assert_eq!(db.last_jobs().await, "3 completed, 1 dead, 4 total");
+    let much_later = async || {
+        clock.advance(9 * DAY);
+        db.run("SELECT queen.maintain()").await;
+    };
+    much_later().await;
+    db.run(&format!("SELECT queen.nack(lease_id, transaction_id, 'bug', 'dlq') FROM {POP_LAST}")).await;
+    much_later().await;
+    db.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq('last')").await;
+    let replay = quote(&db.rows(&format!("SELECT message_id FROM {POP_LAST} m, queen.ack_lease(m.lease_id)")).await);
+    for id in [&flow, &replay] {
+        assert_eq!(db.members_of(id).await, "completed 1, completed 4, completed 9, dead no mailbox");
+    }
+    much_later().await;
+    assert_eq!(db.sqlstate(&format!("SELECT queen.flow_members({flow})")).await, "22023");
+    assert_eq!(
+        db.rows("SELECT (SELECT count(*) FROM queen.flow_member), count(*) FROM queen.kept_outcome").await,
+        "0|0"
+    );
+}
+
+#[tokio::test]
+async fn kept_results_stay_encrypted_and_go_with_their_queue() {
+    let db = Db::new().await;
+    db.run(KEY).await;
+    db.configure("q", r#"{"encryptionEnabled": true}"#).await;
+    let flow = db.flow_with("keep_members", 1).await;
+    db.return_next(123_456_789).await;
+    db.delete_all_messages().await;
+    assert_eq!(db.members_of(&flow).await, "completed 123456789");
+    assert_eq!(db.rows("SELECT k::text LIKE '%123456789%' FROM queen.kept_outcome k").await, "f");
+    db.run("SELECT queen.drop_queue('q')").await;
+    let lost = db.rows(&format!("SELECT outcome, result, result_error FROM queen.flow_members({flow})")).await;
+    assert_eq!(lost, "completed|~|its queue or its group was dropped");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_flow_stops_at_each_death_and_goes_on_after_the_replay() {
+    let db = Db::new().await;
+    let flow = db.flow_with("stop_on_failure", 1).await;
+    for _ in 0..2 {
+        db.settle_next("dlq").await;
+        assert_eq!(db.last_jobs().await, "");
+        assert_eq!(
+            db.rows("SELECT is_stopped, dead, unfinished, queen.has_work('last', 'g') FROM queen.flows").await,
+            "t|1|0|f"
+        );
+        db.delete_all_messages().await;
+        db.replay_open().await;
+        assert_eq!(db.last_jobs().await, "");
+        assert_eq!(db.rows("SELECT is_stopped, dead, unfinished FROM queen.flows").await, "f|0|1");
+    }
+    db.return_next(7).await;
+    assert_eq!(db.rows("SELECT queen.has_work('last', 'g')").await, "t");
+    assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+    assert_eq!(db.members_of(&flow).await, "completed 7");
+}
+
+#[queen_tests::on_both_engines]
+async fn a_stopped_flow_gives_up_when_its_member_cannot_be_completed() {
+    for end in [
+        "queen.dlq_discard(ARRAY(SELECT id FROM queen.dlq()), 'test', 'n')",
+        "queen.drop_queue('q')",
+        "queen.dlq_move_v1(id) FROM queen.dlq(); COMMIT; SELECT queen.seek('q', 'g', to_end => true)",
+    ] {
+        let db = Db::new().await;
+        let flow = db.flow_with("stop_on_failure", 1).await;
+        db.settle_next("dlq").await;
+        db.last_jobs().await;
+        db.run(&format!("SELECT {end}")).await;
+        assert_eq!(db.last_jobs().await, "");
+        assert_eq!(
+            db.rows(&format!("SELECT outcome FROM queen.job_result('last', {flow})")).await,
+            "cancelled",
+            "{end}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn options_come_before_members() {
+    let db = Db::new().await;
+    let flow = db.open_flow("").await;
+    db.add_member(&flow, "").await;
+    for call in [
+        format!("configure_flow({flow}, true)"),
+        format!("flow_members({flow})"),
+        "cancel_flow(gen_random_uuid())".into(),
+    ] {
+        assert_eq!(db.sqlstate(&format!("SELECT queen.{call}")).await, "22023", "{call}");
+    }
+}
+
+#[tokio::test]
+async fn a_cancel_reaches_members_in_each_state_and_nested_flows_but_nobody_elses_job() {
+    let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "all"}"#).await;
+    let flow = db.flow_with("keep_members", 4).await;
+    db.return_next(1).await;
+    db.settle_next("dlq").await;
+    db.last_jobs().await;
+    db.replay_open().await;
+    let running = db.pop(POP).await;
+    db.add_member(&flow, ", delay => '1 day'").await;
+    let inner = db.open_flow(&format!(", parent => {flow}")).await;
+    db.add_member(&inner, "").await;
+    db.push("q", "shared").await;
+    db.add_member(&flow, ", transaction_id => 'shared'").await;
+    // Two last jobs, a replay, and a running, a waiting, a scheduled and a nested member.
+    assert_eq!(db.cancel_whole(&flow).await, r#"7|{"duplicate": 1}"#);
+    assert_ne!(db.ack(&running, &running.ids, "completed").await, "ok released");
+    assert_eq!(db.sqlstate(&format!("SELECT queen.push_to_flow({inner}, 'q', '1')")).await, "QN031");
+    db.return_next(2).await;
+    assert_eq!((db.pop(POP).await.ids, db.last_jobs().await), (String::new(), String::new()));
+    assert_eq!(db.members_of(&flow).await, format!("completed 1, {}completed 2", "cancelled, ".repeat(5)));
+    assert_eq!(db.cancel_whole(&flow).await, "0|{}");
+}
+
+#[tokio::test]
+async fn a_cancel_names_the_members_of_an_ordered_partition() {
+    let db = Db::new().await;
+    let flow = db.flow_with("keep_members", 2).await;
+    assert_eq!(db.cancel_whole(&flow).await, r#"1|{"ordered": 2}"#);
+}
+
+#[queen_tests::on_both_engines]
+async fn parked_flows_are_left_alone_until_their_members_can_end() {
+    let db = Db::new().await;
+    let open = |count: i32, more: &str| {
+        format!(
+            "SELECT queen.push_to_flow(f, 'q', '1'{more}), queen.seal_flow(f)
+               FROM (SELECT queen.open_flow('last', '1') f FROM generate_series(1, {count})) flows"
+        )
+    };
+    db.pop(POP).await;
+    db.run(&open(150, ", delay => '1 day'")).await;
+    db.run(&open(150, "")).await;
+    db.run("UPDATE queen.flow SET changed_at = now() - interval '1 hour'").await;
+    db.last_jobs().await;
+    db.run("CREATE TABLE parked AS SELECT flow_id, check_at FROM queen.flow").await;
+    let looked_at = async || {
+        for _ in 0..4 {
+            db.run("SELECT pg_sleep(0.5)").await;
+            db.run("CALL queen.run_timers()").await;
+        }
+        db.rows("SELECT count(*), count(ended_at) FROM queen.flow WHERE (flow_id, check_at) NOT IN (TABLE parked)")
+            .await
+    };
+    assert_eq!(looked_at().await, "0|0");
+    db.settle_next("completed").await;
+    db.run("SELECT queen.cancel('q', (SELECT message_id FROM queen.timers WHERE queue = 'q' LIMIT 1))").await;
+    assert_eq!(looked_at().await, "2|2");
+}
