@@ -5,10 +5,11 @@
 -- A stopped shard refuses connections, so its calls fail at once. A silent one, whose machine hangs, would hold them for
 -- ever: PL/Proxy checks its timeouts only when data arrives, and a cancelled call waits for the shard, too. So the router
 -- probes each shard that is in use with a new connection, and sends no calls to a silent one. Logins can also hang while
--- open connections work, so a session keeps the connection of its last probe as a witness, and asks that, too.
+-- open connections work. So only a witness, the connection of an earlier probe, can prove that a shard is silent.
 
--- Returns the result of the last probe: the time until which it holds, in milliseconds since 1970, negative if the shard was
--- silent. Sessions share it in an unlogged sequence, which a rollback does not undo, and which needs no transaction id.
+-- Returns the result of the last probe: the time until which it holds, in milliseconds since 1970, negative if a login hung,
+-- and then odd if a witness was silent, too. Sessions share it in an unlogged sequence,
+-- which a rollback does not undo, and which needs no transaction id.
 CREATE FUNCTION queen_shards.last_probe(shard int) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     shared constant bigint := CASE WHEN NOT pg_is_in_recovery() THEN pg_sequence_last_value(('queen_shards.probe_' || shard)::regclass) END;
@@ -19,11 +20,11 @@ END
 $$;
 
 -- A read-only transaction cannot set a sequence, and keeps the result for its own session.
-CREATE FUNCTION queen_shards.remember_probe(shard int, is_silent boolean, took interval) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION queen_shards.note_probe(shard int, hangs boolean, is_silent boolean, took interval) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     -- A probe delays the call that makes it, so slow ones are rare. They are slow while the first of a shard's hosts is away.
-    pause constant interval := CASE WHEN is_silent THEN '10 s' ELSE greatest('3 s', 10 * took) END;
-    value constant bigint := date_part('epoch', clock_timestamp() + pause) * CASE WHEN is_silent THEN -1000 ELSE 1000 END;
+    until constant bigint := date_part('epoch', clock_timestamp() + CASE WHEN hangs THEN '10 s' ELSE greatest('3 s', 10 * took) END) * 1000;
+    value constant bigint := CASE WHEN hangs THEN -(until / 2 * 2 + is_silent::int) ELSE until END;
 BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
         PERFORM set_config('queen_shards.probe_' || shard, value::text, false);
@@ -88,64 +89,41 @@ BEGIN
 END
 $$;
 
--- Returns the sessions that are in a call of PL/Proxy to a shard. `enter` marks them.
-CREATE FUNCTION queen_shards.callers(shard int, OUT pid int, OUT query_start timestamptz) RETURNS SETOF record LANGUAGE sql AS $$
-    SELECT pg_stat_clear_snapshot();
-    SELECT a.pid, a.query_start FROM pg_stat_activity a
-     WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.state = 'active'
-       AND a.application_name ~ format('^queen_shards calls.* (%s|more)( |$)', shard)
-$$;
-
--- Returns whether a shard answers. If it is silent, ends the sessions that wait for it, which nothing else frees. `is_check`
--- means that the session watches the shards: it tests a login in any case, and keeps a witness even if no place is free.
+-- Returns whether a shard answers. `is_check` means that the session watches the shards: it tests a login in any case, and keeps
+-- a witness even if no place is free.
 CREATE FUNCTION queen_shards.probe(shard int, is_check boolean DEFAULT false) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    begun       constant timestamptz := clock_timestamp();
-    last        constant bigint := queen_shards.last_probe(shard);
-    prefix      constant text := format('probe_%s_', shard);
-    kept        constant text[] := ARRAY(SELECT n FROM unnest(queen_shards.dblink_get_connections()) n WHERE starts_with(n, prefix));
-    -- dblink cannot rename a connection, so the witness and the new one take turns with two names. Both change with the address.
-    stem        constant text := prefix || hashtextextended(queen_shards.address(shard), 0);
-    names       constant text[] := ARRAY[stem || 'a', stem || 'b'];
-    witness     constant text := names[CASE WHEN names[1] = ANY (kept) THEN 1 ELSE 2 END];
-    fresh       constant text := (array_remove(names, witness))[1];
-    login       text;
-    is_silent   boolean := false;
+    begun     constant timestamptz := clock_timestamp();
+    last      constant bigint := queen_shards.last_probe(shard);
+    prefix    constant text := format('probe_%s_', shard);
+    kept      constant text[] := ARRAY(SELECT n FROM unnest(queen_shards.dblink_get_connections()) n WHERE starts_with(n, prefix));
+    witness   constant text := prefix || hashtextextended(queen_shards.address(shard), 0);
+    answers   boolean;
+    login     text := 'accepted';
+    hangs     boolean;
+    is_silent boolean;
 BEGIN
     -- Meanwhile, other sessions go by the last result.
     IF abs(last) < date_part('epoch', begun + '3 s') * 1000 THEN
-        PERFORM queen_shards.remember_probe(shard, last < 0, '0');
+        PERFORM queen_shards.note_probe(shard, last < 0, last % 2 = -1, '0');
     END IF;
-    PERFORM queen_shards.disconnect(n) FROM unnest(kept) n WHERE n <> witness;
+    answers := queen_shards.ask_witness(witness);
     -- A call needs no login if it has a connection, so it does not wait for one that may hang.
-    IF NOT is_check AND witness = ANY (kept) THEN
-        IF queen_shards.ask_witness(witness) THEN
-            PERFORM queen_shards.remember_probe(shard, false, '0');
-            RETURN true;
-        END IF;
+    IF is_check OR answers IS NOT TRUE THEN
+        login := queen_shards.log_in(CASE WHEN answers IS NULL THEN witness ELSE prefix END, shard);
     END IF;
-    login := queen_shards.log_in(fresh, shard);
-    IF login = 'accepted' THEN
-        PERFORM queen_shards.disconnect(CASE WHEN kept <> '{}' OR is_check THEN witness
-                                             WHEN queen_shards.take_witness_place(shard) THEN witness ELSE fresh END);
-    ELSIF login = 'hangs' THEN
-        is_silent := NOT queen_shards.ask_witness(witness);
+    PERFORM queen_shards.disconnect(n) FROM unnest(kept || prefix) n WHERE n <> witness OR NOT answers AND login <> 'hangs';
+    IF login = 'accepted' AND kept = '{}' AND NOT is_check AND NOT queen_shards.take_witness_place(shard) THEN
+        PERFORM queen_shards.disconnect(witness);
     END IF;
-    IF is_silent IS NULL THEN
-        -- Without a witness, go by a recent result of a session that has one.
-        IF queen_shards.last_probe(shard) > date_part('epoch', clock_timestamp() + '3 s') * 1000 THEN
-            RETURN false;
-        END IF;
-        -- Such sessions may all be idle or waiting, so give up in the end.
-        is_silent := queen_shards.last_probe(shard) < 0
-                     OR least(statement_timestamp(), (SELECT min(c.query_start) FROM queen_shards.callers(shard) c)) < begun - '20 s'::interval;
-        PERFORM queen_shards.remember_probe(shard, is_silent, '0');
-    ELSE
-        PERFORM queen_shards.remember_probe(shard, is_silent, clock_timestamp() - begun);
-    END IF;
-    IF is_silent THEN
-        PERFORM pg_terminate_backend(c.pid) FROM queen_shards.callers(shard) c;
-    END IF;
+    hangs := login = 'hangs' AND answers IS NOT TRUE;
+    is_silent := coalesce(NOT answers, queen_shards.last_probe(shard) % 2 = -1);
+    PERFORM queen_shards.note_probe(shard, hangs, is_silent, clock_timestamp() - begun), pg_stat_clear_snapshot();
+    -- Nothing else frees the sessions that are in a call of PL/Proxy. `enter` marks them.
+    PERFORM pg_terminate_backend(a.pid) FROM pg_stat_activity a
+      WHERE hangs AND a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.state = 'active'
+        AND a.application_name ~ format('^queen_shards calls.* (%s|more)( |$)', shard)
+        AND (is_silent OR a.query_start < begun - '20 s'::interval);
     RETURN login = 'accepted';
 EXCEPTION WHEN query_canceled THEN
     -- Nothing was learned, so the last result must not hold any longer than before.
@@ -156,16 +134,21 @@ EXCEPTION WHEN query_canceled THEN
 END
 $$;
 
+-- While logins hang, only a session goes on that has a connection, because an earlier call of it has committed.
 CREATE FUNCTION queen_shards.refuse_if_silent(shard int) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    last bigint := queen_shards.last_probe(shard);
+    last      bigint := queen_shards.last_probe(shard);
+    may_go_on boolean := current_setting('queen_shards.called_' || shard, true) IS NOT DISTINCT FROM 'yes';
 BEGIN
     IF abs(last) < date_part('epoch', clock_timestamp()) * 1000 THEN
+        may_go_on := may_go_on AND statement_timestamp() > clock_timestamp() - '20 s'::interval;
         PERFORM queen_shards.probe(shard);
         last := queen_shards.last_probe(shard);
     END IF;
-    IF last < 0 THEN
+    IF last % 2 = -1 OR last < 0 AND NOT may_go_on THEN
         RAISE EXCEPTION 'a shard cannot be reached: shard % does not answer', shard USING ERRCODE = '08001';
+    ELSIF NOT may_go_on THEN
+        PERFORM set_config('queen_shards.called_' || shard, 'yes', false);
     END IF;
 END
 $$;

@@ -17,8 +17,18 @@ DECLARE
                                                       regexp_replace(substr(o, strpos(o, '=') + 1), E'([''\\\\])', E'\\\\\\1', 'g')), ' ')
                                FROM pg_user_mappings m CROSS JOIN unnest(m.umoptions) o WHERE m.srvname = 'queen');
 BEGIN
+    -- From PostgreSQL 16 on, dblink ignores connect_timeout.
+    IF current_setting('server_version_num')::int >= 160000 THEN
+        PERFORM queen.cancel_after(coalesce(substring(target FROM 'connect_timeout *= *''?([0-9]{1,6})')::int, 5));
+    END IF;
     -- Like PL/Proxy, ignore the login if the string names a user.
     PERFORM queen_shards.dblink_connect(name, concat_ws(' ', 'connect_timeout=5', target, CASE WHEN target !~ 'user=' THEN login END));
+    PERFORM queen.cancel_after(0);
+EXCEPTION WHEN query_canceled OR OTHERS THEN
+    IF queen.cancel_after(0) THEN
+        RAISE EXCEPTION 'could not establish connection' USING ERRCODE = '08001', DETAIL = 'timeout expired';
+    END IF;
+    RAISE;
 END
 $$;
 

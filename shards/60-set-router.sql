@@ -115,7 +115,7 @@ BEGIN
             RAISE EXCEPTION 'a shard cannot be reached: shard % does not answer', n USING ERRCODE = '08001';
         END IF;
         -- The last probe may have been of another address.
-        PERFORM queen_shards.disconnect('setup'), queen_shards.remember_probe(n, false, '0');
+        PERFORM queen_shards.disconnect('setup'), queen_shards.note_probe(n, false, false, '0');
         IF queen_shards.ping(n) <> n THEN
             RAISE EXCEPTION 'connection % does not lead to shard % of %', n + 1, n, cardinality(connections) USING ERRCODE = '22023',
                   HINT = 'Name all shards in the order of their numbers. queen_shards.set_shard sets the number of a shard.';

@@ -269,3 +269,22 @@ async fn a_probe_does_not_ask_the_old_address_of_a_shard() {
     router.run("SELECT queen_shards.probe(1)").await;
     shard.wait_for(&format!("SELECT count(*) = 0 FROM {connections} AND pid = {witness}")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_whose_login_hangs_stops_no_session_that_has_a_connection() {
+    let setup = Setup::start(2);
+    let (connected, watcher) = (setup.session().await, setup.session().await);
+    let push = format!("SELECT queen.push('{}', '1')", queue_of(&connected, 1, "q").await);
+    // No probe is due, so no session gets a witness.
+    watcher.run("SELECT setval('queen_shards.probe_1', 1e15::bigint)").await;
+    connected.run(&push).await;
+
+    let _logins = setup.shards[1].suspend_logins();
+    let logging_in = setup.session().await.start(&push);
+    let is_overdue = "application_name = 'queen_shards calls 1' AND query_start < now() - interval '20 s'";
+    watcher.wait_for(&format!("SELECT count(*) = 1 FROM pg_stat_activity WHERE {is_overdue}")).await;
+    assert_eq!(watcher.one("SELECT queen_shards.probe(1)").await, "f");
+    assert_eq!(queen_tests::session::sqlstate(&logging_in.try_result().await.unwrap_err()), "57P01");
+    connected.run(&push).await;
+    assert_eq!(error_of(&setup.session().await, &push).await.0, "08001", "a new session does not wait");
+}

@@ -12,6 +12,9 @@ use tokio_postgres::error::DbError;
 const CHECK: &str = "SELECT ARRAY(SELECT reachable FROM queen.check_shards() ORDER BY shard)";
 /// Shorter than the time for which a router trusts a check, so that requests need not make one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A router needs 7 seconds for a silent shard, unless its `connect_timeout` is longer.
+const CHECK_TIME_PER_SHARD: Duration = Duration::from_secs(15);
+
 /// SQLSTATE of the warning that a result lacks a shard. Its detail is the shard's number.
 const PARTIAL_RESULT: &str = "01QS1";
 
@@ -120,7 +123,19 @@ async fn check(database: &Database, kept: &mut Option<Connection>) -> Result<Vec
         Some(connection) => connection,
         None => database.target.open().await.map_err(|_| CallError::NoConnection)?,
     };
-    let row = connection.query_row(CHECK, &[]).await?.ok_or(CallError::Lost)?;
+    let row = {
+        let (mut answer, shards) =
+            (std::pin::pin!(connection.query_row(CHECK, &[])), database.shards.are_up().len().max(1));
+        match tokio::time::timeout(CHECK_TIME_PER_SHARD * shards as u32, &mut answer).await {
+            Ok(row) => row,
+            Err(_) => {
+                // A check that does not end vouches for no shard.
+                database.shards.update(vec![false; database.shards.are_up().len()]);
+                answer.await
+            }
+        }
+    };
+    let row = row?.ok_or(CallError::Lost)?;
     *kept = Some(connection);
     Ok(row.try_get(0)?)
 }
