@@ -96,6 +96,14 @@ groups:
           summary: "{{ with $labels.database }}{{ . }}: {{ end }}Retention has deleted messages of {{ $labels.queue }} that group {{ $labels.group }} had not settled"
           description: "queen.problems() has their number. Raise retentionSeconds or maxWaitTimeSeconds, or use completedRetentionSeconds, which waits for the groups. The alert ends an hour after the last such deletion."
 
+      - alert: QueenStalled
+        expr: max by (queue, what, database) (queen_stalled) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.database }}{{ . }}: {{ end }}A {{ $labels.what }} has waited for 30 minutes for jobs of {{ $labels.queue }} that do not end"
+          description: "queen.stalls() names the cause: a job runs without reporting progress, workers keep putting jobs off, or no such group reads them."
+
       - alert: QueenTimersOverdue
         expr: min by (database) (queen_timers_overdue) > 0
         for: 5m

@@ -36,9 +36,9 @@ writeFileSync(`${result}/licences.txt`, packages.map(licence).join(`\n${"-".repe
 const files = Object.keys(metafile.outputs).map(file => basename(file))
 const named = (start, end) => files.find(file => file.startsWith(start) && file.endsWith(end))
 
-// The names that terser gives to variables compress better than esbuild's.
+// What terser writes compresses better than esbuild's.
 const script = `${result}/${named("main", ".js")}`
-writeFileSync(script, (await minify(readFileSync(script, "utf8"), { module: true, compress: false })).code)
+writeFileSync(script, (await minify(readFileSync(script, "utf8"), { module: true, compress: { passes: 2 } })).code)
 
 writeFileSync(`${result}/index.html`, `<!doctype html>
 <html lang="en" data-version="{{version}}">

@@ -16,7 +16,7 @@ const inQueue = queue => `pid IN (SELECT pid FROM queen.partition JOIN queen.que
 const age = (queue, time) => `UPDATE queen.segment SET created_at = created_at - interval '${time}' WHERE ${inQueue(queue)}`
 const itemOf = (one, text) => one.page.locator(".attention li", { hasText: text })
 
-export function incidentScenarios({ address, assert, person }) {
+export function incidentScenarios({ address, assert, person, until }) {
     return {
         async "incidents: each raises its alarm, and a rate limit raises none"(browser) {
             const queues = ["newsletters", "crm", "images", "invoices", "reports"]
@@ -58,6 +58,63 @@ export function incidentScenarios({ address, assert, person }) {
                 await ada.see(answer)
                 await ada.page.goBack()
             }
+            await ada.leave()
+            sql(...queues.map(queue => `SELECT queen.drop_queue('${queue}')`))
+        },
+
+        async "incidents: work that does not end raises an alarm, unless it has a reason"(browser) {
+            const queues = ["exports", "on-hold", "tomorrow", "sync", "clicks", "pictures", "partner"]
+            const ago = "now() - interval '57 min'"
+            // The id of a lease begins with its time.
+            const runLong = queue => [`SELECT FROM queen.pop('${queue}', lease_seconds => 3600)`, age(queue, "57 min"),
+                `UPDATE queen.delivery SET lease_id = overlay(replace(lease_id::text, '-', '')
+                    PLACING lpad(to_hex((1000 * extract(epoch FROM ${ago}))::bigint), 12, '0') FROM 1)::uuid WHERE ${inQueue(queue)}`]
+            const deferLong = queue => [...["0", "0", "5 min"].map(delay => failAll(queue, "busy", `status => 'retry', delay => '${delay}'`)), age(queue, "57 min")]
+            const oldFlow = (name, queue, flow, member) => [`SELECT queen.open_flow('${queue}', '{}', name => '${name}'${flow})`,
+                `SELECT FROM queen.flow f, generate_series(1, 40) n, queen.push_to_flow(f.flow_id, '${queue}', to_jsonb(n)${member}) WHERE f.name = '${name}'`,
+                `SELECT queen.seal_flow(flow_id) FROM queen.flow WHERE name = '${name}'`, `UPDATE queen.flow SET changed_at = ${ago} WHERE name = '${name}'`]
+            sql(...queues.map(declare), enqueue("exports", "export", 1), ...runLong("exports"),
+                `SELECT queen.set_progress(lease_id, m.transaction_id, '{"done": 30, "total": 40}') FROM queen.delivery, queen.messages('exports') m WHERE ${inQueue("exports")}`,
+                enqueue("on-hold", "call", 3), ...deferLong("on-hold"), "SELECT queen.pause_group('on-hold', '__QUEUE_MODE__', 'maintenance')",
+                ...oldFlow("Reminders", "tomorrow", "", ", delay => '1 day'"))
+            const ada = await person(browser, PLANNER_TOKEN)
+            const shown = () => ada.page.locator(".attention h2").allTextContents()
+            const pause = "The default group is paused on on-hold"
+            await ada.page.goto(address(""))
+            await ada.see(pause)
+            assert((await shown()).join() === pause, await shown())
+            await ada.page.goto(address("jobs?show=running&queue=exports"))
+            assert(await ada.page.getByRole("progressbar").getAttribute("aria-valuenow") === "75", "the bar is wrong")
+            await ada.check("jobs-progress")
+
+            // A run hangs, and its schedule skips the next time.
+            sql(`SELECT queen.schedule('sync', 'stock', '0 0 29 2 *', '{"job_type": "sync_stock"}', skip_if_unfinished => true)`)
+            for (const fired of ["last_run_at IS NOT NULL", "skipped_runs > 0"]) {
+                sql("UPDATE queen.timer SET next_run_at = now(), due_at = now() WHERE queue = 'sync'")
+                await until(() => sql("CALL queen.run_timers()", `SELECT ${fired} FROM queen.timer WHERE queue = 'sync'`).endsWith("t"), "the schedule does not run")
+            }
+            sql(...runLong("sync"), `UPDATE queen.schedule_run SET run_at = ${ago} WHERE queue = 'sync'`)
+            // Retention deletes unread messages.
+            sql(enqueue("clicks", "click", 500), `SELECT queen.configure('clicks', '{"retentionSeconds": 600}')`, age("clicks", "57 min"), "SELECT queen.maintain()")
+            // A flow names the wrong group.
+            sql(...oldFlow("Thumbnails", "pictures", ", consumer_group => 'resizers'", ""), "SELECT FROM queen.pop('pictures', batch => 40, auto_ack => true)", age("pictures", "57 min"))
+            // Every job puts itself off.
+            sql(enqueue("partner", "call", 120), ...deferLong("partner"))
+
+            await ada.page.goto(address(""))
+            await ada.see("partner is stalled")
+            assert((await shown()).sort().join() === ["Messages of clicks were deleted unread", pause, "The flow Thumbnails is stalled",
+                "The schedule stock is stalled", "partner is stalled", "sync is stalled"].join(), await shown())
+            await ada.check("stalls")
+            await itemOf(ada, "The schedule stock").getByRole("link", { name: "Look" }).click()
+            await ada.see("sync_stock")
+            await ada.page.goto(address(""))
+            await itemOf(ada, "Thumbnails").getByRole("link", { name: "Look" }).click()
+            await ada.see("0 of 40 ended in resizers")
+            await ada.page.goto(address("jobs?show=flows&queue=tomorrow"))
+            await ada.click(ada.button("Cancel…"))
+            await ada.click(ada.button("Cancel this flow"))
+            await ada.see("Cancelled 41 jobs.")
             await ada.leave()
             sql(...queues.map(queue => `SELECT queen.drop_queue('${queue}')`))
         },

@@ -151,6 +151,13 @@ export function outcomeScenarios({ address, assert, person, until }) {
             await ada.click(ada.page.getByRole("link", { name: "a flow" }))
             await ada.click(ada.page.getByRole("link", { name: "pushed at" }))
             await ada.see("Waits for a worker.")
+            settle(queue, "dlq")
+            await ada.page.goto(address(`jobs?show=flows&queue=${queue}`))
+            await ada.page.getByRole("cell", { name: "dead pushed at" }).waitFor()
+            await ada.click(ada.page.getByRole("link", { name: "1 dead", exact: true }))
+            await rowOf(ada, queue).waitFor()
+            await ada.page.goto(address(`jobs?show=ended&queue=${queue}`))
+            await rowOf(ada, /part-4.*processed/).waitFor()
             await ada.leave()
         },
 

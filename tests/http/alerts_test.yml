@@ -107,6 +107,18 @@ tests:
           - labels: '{alertname="PolicyFailure", queue="q", severity="critical"}'
             value: 1
 
+  - name: a stall warns at once
+    interval: 1m
+    input_series:
+      - series: 'queen_stalled{queue="q", what="flow"}'
+        values: _ 1
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing", queue!=""})
+        eval_time: 1m
+        exp_samples:
+          - labels: '{alertname="QueenStalled", queue="q", severity="warning"}'
+            value: 1
+
   - name: messages that were deleted unread warn for an hour
     interval: 1m
     input_series:

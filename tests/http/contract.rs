@@ -261,6 +261,7 @@ async fn every_operation_has_a_successful_response_as_documented() {
     for id in [
         "refreshStats",
         "logout",
+        "cancelFlow",
         "cancelTimer",
         "purgeDeadLetters",
         "deleteGroupOfQueue",

@@ -902,6 +902,12 @@ export interface Api {
             next: string | null
         }
         getFlow: Flow
+        cancelFlow: {
+            cancelled: number
+            left: {
+                [k: string]: number
+            }
+        }
         pauseGroup: {
             consumerGroup: string
             queueName: string
@@ -2009,6 +2015,9 @@ export interface Flow {
     createdAt: string
     sealedAt: string | null
     endedAt: string | null
+    consumerGroup: string | null
+    isStopped: boolean
+    outcome: "completed" | "dead" | "cancelled" | "skipped" | "expired" | "settled" | null
 }
 export interface GroupEntry {
     name: string
@@ -2093,6 +2102,7 @@ export interface JobResult {
 }
 export interface Job {
     state: "scheduled" | "waiting" | "running" | "retrying"
+    progress?: string | null
     arguments?: string | null
     queue: string
     group: string | null
@@ -2648,6 +2658,7 @@ export interface LiveStatus {
             | "invalid_keys"
             | "similar_names"
             | "no_retention"
+            | "stalled"
             | "undecrypted"
             | "deleted_unread"
             | "dated_ahead"
@@ -2667,7 +2678,9 @@ export interface LiveStatus {
         outcome?: "dead" | "expired"
         messageId?: string | null
         lastCompletedAt?: string | null
-        flowId?: string
+        flowId?: string | null
+        what?: "group" | "schedule" | "flow"
+        cause?: string
         shard?: number
         requestId?: string
         queue?: string | null

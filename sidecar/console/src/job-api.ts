@@ -49,6 +49,7 @@ export const revealResult = (queue: string, id: string, consumerGroup: string) =
 
 export const getFlows = (queue?: string, after?: string) => get<"listFlows">("api/v1/flows", { queue, after })
 export const getFlow = (id: string) => get<"getFlow">(`api/v1/flows/${encodeURIComponent(id)}`)
+export const cancelFlow = (id: string) => post<"cancelFlow">(`api/v1/flows/${encodeURIComponent(id)}/cancel`, "{}")
 
 export const getRuns = async (queue: string, name: string) =>
     (await get<"listScheduleRuns">(`api/v1/schedules/${encodeURIComponent(queue)}/${encodeURIComponent(name)}/runs`)).runs

@@ -1,10 +1,13 @@
-//! `/api/v1/flows…`: shows flows and their progress.
+//! `/api/v1/flows…`: shows flows with their progress, and cancels them.
 
-use super::context::{Context, HandlerResult};
+use super::context::{Context, HandlerResult, ok};
 use super::inputs::invalid;
 use crate::database::{Statement, sql, sql_file};
 use crate::error::Problem;
+use crate::http::json_body;
 use axum::extract::Path;
+use axum::http::StatusCode;
+use bytes::Bytes;
 use queen_core::input::{id, text::word};
 use uuid::Uuid;
 
@@ -14,6 +17,9 @@ const ONE: Statement = sql!(concat!(
     include_str!("../../sql/flows.sql"),
     ") list(page), json_array_elements(page::json -> 'flows') flow"
 ));
+const CANCEL: Statement =
+    "SELECT coalesce((SELECT queen.cancel_flow(flow_id) FROM queen.flow_state($1)), 'null')::text";
+const UNKNOWN: &str = "there is no such flow; one that has ended is kept for 7 days";
 const STATES: [&str; 4] = ["open", "sealed", "finished", "cancelled"];
 const MAX_LIST: i32 = 1000;
 
@@ -29,11 +35,11 @@ pub async fn list(context: Context) -> HandlerResult {
 pub async fn one(context: Context, Path(flow): Path<String>) -> HandlerResult {
     let flow = id::read(&flow).map_err(invalid("flowId"))?;
     let (any_text, any_id, limit) = (None::<String>, None::<Uuid>, 1_i32);
-    context
-        .find(
-            ONE,
-            &[&any_text, &any_text, &any_id, &any_id, &limit, &flow],
-            "there is no such flow; one that has ended is kept for 7 days",
-        )
-        .await
+    context.find(ONE, &[&any_text, &any_text, &any_id, &any_id, &limit, &flow], UNKNOWN).await
+}
+
+pub async fn cancel(context: Context, Path(flow): Path<String>, body: Bytes) -> HandlerResult {
+    let [] = json_body::strict_optional_object(&body, &[])?;
+    let counts = context.change(CANCEL, &[&id::read(&flow).map_err(invalid("flowId"))?]).await?;
+    if counts.is_null() { Err(Problem::new(StatusCode::NOT_FOUND, UNKNOWN)) } else { Ok(ok(&counts)) }
 }

@@ -126,6 +126,7 @@ fn administration() -> Router<Shared> {
         .route("/api/v1/jobs/matching/run", post(matching_jobs::run))
         .route("/api/v1/flows", get(flows::list))
         .route("/api/v1/flows/{flowId}", get(flows::one))
+        .route("/api/v1/flows/{flowId}/cancel", post(flows::cancel))
         .route("/api/v1/workers", get(jobs::workers))
         .route("/api/v1/consumer-groups", get(consumer_groups::list))
         .route("/api/v1/consumer-groups/lagging", get(consumer_groups::lagging))

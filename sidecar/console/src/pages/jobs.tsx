@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { view } from "../address.ts"
-import type { Job } from "../api.ts"
+import { type Job, getMessages } from "../api.ts"
 import { DEFAULT_GROUP, groupName, number, short, shortId, visible, visibleName } from "../format.ts"
 import { type JobFilter, getJobCounts, getJobs } from "../job-api.ts"
 import { jobName } from "../job-texts.ts"
@@ -13,14 +13,16 @@ import { FilterLine, TextField, Times, times } from "../parts/filter.tsx"
 import { Flows } from "../parts/flows.tsx"
 import { Due, WorkerLink, useJobActions, viewOfJob } from "../parts/job.tsx"
 import { Pager } from "../parts/pager.tsx"
+import { ProgressBar } from "../parts/progress.tsx"
 import { Schedules } from "../parts/schedules.tsx"
 import { Traceback } from "../parts/traceback.tsx"
 import { Workers } from "../parts/workers.tsx"
+import { MessageTable } from "./messages.tsx"
 
-const TABS = { retrying: "Retrying", running: "Running", waiting: "Waiting", scheduled: "Scheduled", all: "All", flows: "Flows", cron: "Cron", workers: "Workers" }
+const TABS = { retrying: "Retrying", running: "Running", waiting: "Waiting", scheduled: "Scheduled", all: "All", ended: "Ended", flows: "Flows", cron: "Cron", workers: "Workers" }
 type Tab = keyof typeof TABS
 type List = Job["state"] | "all"
-const isList = (tab: Tab): tab is List => tab !== "flows" && tab !== "cron" && tab !== "workers"
+const isList = (tab: Tab): tab is List => tab in EMPTY
 
 export function Jobs() {
     const { show = "", ...params } = Object.fromEntries(Object.entries(view.value.params).filter(([, value]) => value))
@@ -50,9 +52,19 @@ export function Jobs() {
             </Link>)}
         </nav>
         {isList(tab) && <JobList key={tab + key} state={tab} filter={{ ...filter, state: tab === "all" ? undefined : tab }} changed={counts.reload} />}
+        {tab === "ended" && <Ended key={key} queue={queue} />}
         {tab === "flows" && <Flows key={key} queue={queue} id={flow} />}
         {tab === "cron" && <Schedules key={key} queue={queue} />}
         {tab === "workers" && <Workers key={key} queue={queue} group={group} />}
+    </>
+}
+
+function Ended({ queue }: { queue?: string }) {
+    const loaded = useList("ended", (after?: string) => getMessages({ queue, status: "completed" }, after), 5)
+    return <>
+        <Show loaded={loaded}>{({ messages }) => messages.length > 0 ? <MessageTable key={loaded.page} messages={messages} filter={{ queue }} /> : <p class="empty">Nothing was found so far.</p>}</Show>
+        <Pager of={loaded} />
+        <p class="quiet">All groups have settled these jobs. Failed ones are <Link to={{ page: "dead-letters", params: { queue } }}>dead letters</Link>.</p>
     </>
 }
 
@@ -90,7 +102,8 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
                         {job.jobType !== null && <small class="mono">{visibleName(shortId(job.timerKey ?? job.transactionId))}</small>}
                     </td>
                     <td class="second name">{visibleName(job.queue)}{job.group !== null && job.group !== DEFAULT_GROUP && <small>{groupName(job.group)}</small>}</td>
-                    <td class="across arguments"><code>{visible(argumentsOf(job.arguments ?? ""))}</code></td>
+                    <td class="across arguments"><code>{visible(argumentsOf(job.arguments ?? ""))}</code>
+                        {job.progress && <><ProgressBar of={job.progress} /><small>Progress: {visible(short(job.progress, 100))}</small></>}</td>
                     {hasAttempts && <td class="n second-right attempt">{number(job.attempt)}</td>}
                     {state === "running" && <td class="across name"><WorkerLink job={job} /></td>}
                     {hasErrors && <td class="across error-cell"><LastError job={job} /></td>}
@@ -100,6 +113,7 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
                 </tr>)}</tbody>
             </table>}</Show>
         <Pager of={loaded} />
+        {(filter.job || filter.text) && <p class="quiet">The filter cannot find redacted values. In a queue that redacts, it finds types only if <code>redactionAllow</code> has <code>$.job_type</code>.</p>}
         {filter.text && <p class="quiet"><Link to={{ page: "search", params: { queue: filter.queue, text: filter.text } }}>Search the jobs that have ended, too</Link></p>}
         {readOnlyReason() && <p class="quiet">{readOnlyReason()}</p>}
     </>

@@ -80,7 +80,7 @@ function List({ filter }: { filter: MessageFilter }) {
 const keyOf = (message: Message) => `${message.partitionId}:${message.offset}`
 
 /** Lists messages, the newest first. The list stands still while the pointer or the focus is in it. */
-function MessageTable({ messages, filter }: { messages: Message[]; filter: MessageFilter }) {
+export function MessageTable({ messages, filter }: { messages: Message[]; filter: MessageFilter }) {
     const [held, setHeld] = useState<Message[] | null>(null)
     const current = new Map(messages.map(message => [keyOf(message), message]))
     const shown = held?.map(message => current.get(keyOf(message)) ?? message) ?? messages

@@ -39,7 +39,7 @@ export function Overview() {
     </>
 }
 
-const keyOf = (item: Attention) => [item.kind, item.queue, item.group, item.fingerprint, item.planId, item.name, item.requestId].join("\n")
+const keyOf = (item: Attention) => [item.kind, item.queue, item.group, item.fingerprint, item.planId, item.name, item.requestId, item.flowId].join("\n")
 
 function AttentionList({ items }: { items: Attention[] }) {
     const stable = useStableOrder(items, keyOf)
@@ -108,10 +108,16 @@ function describe(item: Attention): { title: string; detail: ComponentChildren; 
             detail: <>It was due {since} ago. {item.lastCompletedAt ? <>The last success was <Since at={item.lastCompletedAt} /> ago.</> : "No success is on record."}</>,
             action: <Link class="button" to={{ page: "jobs", params: { queue: place.queue, show: "cron" } }}>Look</Link>,
         }
+        case "stalled": return {
+            title: `${item.what === "group" ? where : `The ${item.what} ${visibleName(item.name ?? "without a name")}`} is stalled`,
+            detail: <>For {since}. {text}</>,
+            action: <Link class="button" to={item.what === "schedule" ? { page: "job", params: { queue: place.queue, id: item.messageId! } }
+                : { page: "jobs", params: item.flowId ? { show: "flows", flow: item.flowId } : { ...place, show: "all" } }}>Look</Link>,
+        }
         case "unsealed_flow": return {
             title: `${count(item.count ?? 0, "flow")} of ${queue} ${item.count === 1 ? "is" : "are"} not sealed`,
             detail: <>For {since}. {text}</>,
-            action: <Link class="button" to={{ page: "jobs", params: { show: "flows", flow: item.flowId } }}>Look</Link>,
+            action: <Link class="button" to={{ page: "jobs", params: { show: "flows", flow: item.flowId! } }}>Look</Link>,
         }
         case "discard_approval": return {
             title: `Discarding ${count(item.count ?? 0, "dead letter")} of ${queue} needs a second person`,

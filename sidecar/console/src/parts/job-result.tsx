@@ -6,6 +6,7 @@ import { readOnlyReason } from "../me.ts"
 import { At, Facts, Problem, Show } from "./basics.tsx"
 import { inGroup } from "./job.tsx"
 import { Payload } from "./payload.tsx"
+import { ProgressBar } from "./progress.tsx"
 
 interface ResultProps {
     queue: string
@@ -33,6 +34,7 @@ export function ResultAndProgress({ queue, id, group, state, redacted }: ResultP
         const source = hasResult ? jobResult : progress
         return <section class="job" aria-label={title}>
             <h2>{title}</h2>
+            {!hasResult && <ProgressBar of={progress} />}
             {source !== undefined && <Payload source={source} name="result" label={title} />}
             {jobResultError !== null && <p class="hold">The job has completed, but its result cannot be shown. {sentence(jobResultError)}</p>}
             {hasResult && <Facts of={[

@@ -120,6 +120,7 @@ pub const ROUTES: &[(&str, &str, Level)] = &[
     ("GET", "/api/v1/flows", ReadOnly),
     ("GET", "/api/v1/flows/id", ReadOnly),
     ("POST", "/api/v1/jobs/q/id/result/reveal", ReadWrite),
+    ("POST", "/api/v1/flows/id/cancel", ReadWrite),
     ("POST", "/api/v1/jobs/matching/cancel", ReadWrite),
     ("POST", "/api/v1/jobs/matching/run", ReadWrite),
     ("POST", "/api/v1/lease/id/progress", ReadWrite),
