@@ -1,8 +1,8 @@
-//! One flow with workers in all languages: see "A flow" in `README.md`.
+//! Flows with workers in all languages: see "A flow" in `README.md`.
 
-use crate::process::wait_for;
-use crate::scene::Scene;
-use crate::{LANGUAGES, NODE, PYTHON, RUST_FLOW_WORKER};
+use crate::process::{Worker, wait_for};
+use crate::scene::{ENDLESS, Scene};
+use crate::{LANGUAGES, Language, NODE, PYTHON, RUST_FLOW_WORKER};
 use queen_tests::Cluster;
 use queen_tests::session::{Session, quote};
 use serde_json::{Value, json};
@@ -25,6 +25,44 @@ const MAINTENANCE_PAUSE: Duration = Duration::from_millis(250);
 /// The queue and the id of a member.
 type Member = (String, String);
 
+fn start(scene: &Scene<'_>, language: &str, lease: u32) -> Worker {
+    let n = PROGRAMS.iter().position(|[name, ..]| *name == language).unwrap();
+    let ([_, program, argument], [next, ..]) = (PROGRAMS[n], PROGRAMS[(n + 1) % PROGRAMS.len()]);
+    let mut command = Command::new(program);
+    command.arg(argument);
+    let (host, port) = (scene.cluster.socket_dir().display(), scene.cluster.port());
+    let database = format!("postgresql:///{}?user=postgres&host={host}&port={port}", scene.database);
+    scene.worker_of(command, json!({"database": database, "next": next, "lease": lease}))
+}
+
+pub async fn a_map_reduce_and_a_chain_go_on_after_deaths_and_replays(language: Language) {
+    let scene = Scene::new(language).await;
+    let (_worker, session) = (start(&scene, language.name, ENDLESS), &scene.session);
+    let until = async |condition: &str| {
+        wait_for(condition, async || session.one(&format!("SELECT {condition}")).await == "t").await
+    };
+    let result_of = async |id: String| {
+        until(&format!("state = 'ended' FROM queen.job_result('steps', '{id}')")).await;
+        session.one(&format!("SELECT coalesce(result ->> 0, error) FROM queen.job_result('steps', '{id}')")).await
+    };
+    for (is_chain, deaths, result) in
+        [(false, &["square", "total"][..], "14"), (true, &["charge", "ship", "mail"], "charge ship mail")]
+    {
+        let begin = json!({"job_type": "begin", "payload": {"is_chain": is_chain}});
+        let flow =
+            result_of(session.one(&format!("SELECT message_id FROM queen.push('steps', '{begin}')")).await).await;
+        for (n, name) in deaths.iter().enumerate() {
+            until(&format!("count(*) = 1 FROM queen.dlq() WHERE error LIKE '%{name}'")).await;
+            if let Some(next) = deaths.get(n + 1) {
+                until("bool_or(is_stopped) FROM queen.flows").await;
+                assert!(!scene.folder.join(next).exists(), "{next} has run after the death of {name}");
+            }
+            session.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq()").await;
+        }
+        assert_eq!(result_of(flow).await, result);
+    }
+}
+
 pub async fn a_flow_has_one_last_job_with_the_right_counts_through_a_crash_and_retention() {
     let blocks = if crate::is_long() { 4000 } else { 48 };
     // The case runs retention itself, much more often, and counts what it deletes.
@@ -33,15 +71,10 @@ pub async fn a_flow_has_one_last_job_with_the_right_counts_through_a_crash_and_r
     let mut workers = Vec::new();
     // Without deduplication, a second last job would be stored.
     scene.session.run(r#"SELECT queen.configure('reports', '{"dedupWindowSeconds": 0}')"#).await;
-    for (n, [language, program, argument]) in PROGRAMS.into_iter().enumerate() {
+    for [language, ..] in PROGRAMS {
         let retention = r#"{"completedRetentionSeconds": 1}"#;
         scene.session.run(&format!("SELECT queen.configure('members.{language}', '{retention}')")).await;
-        let mut command = Command::new(program);
-        command.arg(argument);
-        let next = PROGRAMS[(n + 1) % PROGRAMS.len()][0];
-        let (host, port) = (cluster.socket_dir().display(), cluster.port());
-        let database = format!("postgresql:///{}?user=postgres&host={host}&port={port}", scene.database);
-        workers.push(scene.worker_of(command, json!({"database": database, "next": next, "lease": 5})));
+        workers.push(start(&scene, language, 5));
     }
     wait_for("the workers", async || {
         scene.session.number("SELECT count(DISTINCT library) FROM queen.workers").await == 3

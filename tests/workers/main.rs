@@ -17,12 +17,15 @@ mod router;
 mod rust_flow_worker;
 #[path = "programs/subscriber.rs"]
 mod rust_subscriber;
+#[path = "programs/telemetry.rs"]
+mod rust_telemetry;
 #[path = "programs/worker.rs"]
 mod rust_worker;
 mod scene;
 mod sessions;
 mod signals;
 mod subscribers;
+mod telemetry;
 mod typescript;
 mod watching;
 
@@ -163,7 +166,10 @@ fn suite(route: Route) -> Vec<Trial> {
             a_rollout_that_adds_a_type_and_its_rollback_lose_no_event,
             events_of_the_cloudevents_sdk_reach_a_handler,
         },
+        flows::{a_map_reduce_and_a_chain_go_on_after_deaths_and_replays},
+        telemetry::{spans_keep_the_contract, each_dead_letter_is_one_report_with_a_trace_of_its_own},
         watching::{
+            the_probe_fails_until_the_worker_has_reached_its_database,
             the_probe_fails_if_cancelled_jobs_hold_all_places,
             the_probe_passes_during_an_outage_of_the_database,
             a_worker_can_run_until_its_queues_are_empty,
@@ -195,6 +201,7 @@ fn suite(route: Route) -> Vec<Trial> {
             the_first_line_of_the_log_says_what_a_worker_serves,
         },
         signals::{
+            a_cancel_reaches_a_job_without_a_renewal_of_its_lease,
             a_signal_lets_running_jobs_end_and_starts_no_others,
             a_second_signal_ends_the_worker_at_once,
             grace_bounds_a_stop_although_a_job_cannot_be_interrupted,

@@ -28,6 +28,7 @@ const LEFT_OUT: &[(&str, Reason)] = &[
         "a_flow_has_one_last_job_with_the_right_counts_through_a_crash_and_retention",
         Reason::Refused("queen.open_flow('reports', '1')"),
     ),
+    ("a_map_reduce_and_a_chain_go_on_after_deaths_and_replays", Reason::Refused("queen.open_flow('steps', '1')")),
     ("a_worker_on_a_standby_pauses_until_the_promotion", Reason::PromotesAStandby),
     ("a_worker_that_starts_during_a_failover_waits_for_the_primary", Reason::PromotesAStandby),
     ("a_worker_follows_its_database_to_a_new_server", Reason::PromotesAStandby),

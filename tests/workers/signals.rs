@@ -1,8 +1,8 @@
-//! Workers stop at a signal.
+//! Workers stop at a signal, and jobs at a cancel.
 
 use crate::Language;
 use crate::process::wait_for;
-use crate::scene::{OTHER_BACKENDS, Scene, job, task, with};
+use crate::scene::{OTHER_BACKENDS, QUEUE, Scene, job, task, with};
 use libc::{SIGINT, SIGTERM};
 use queen_tests::Cluster;
 use serde_json::json;
@@ -90,4 +90,15 @@ pub async fn stops_are_neither_attempts_nor_crashes(language: Language) {
         scene.assert_no_dead_letter().await;
         assert_eq!(scene.attempts("long"), [1, 1, 1, 1]);
     }
+}
+
+pub async fn a_cancel_reaches_a_job_without_a_renewal_of_its_lease(language: Language) {
+    let scene = Scene::new(language).await;
+    let _worker = scene.worker(json!({}));
+    scene.push([job("thread", "export", &["told"])]).await;
+    scene.event("start", "export").await;
+    let begun = std::time::Instant::now();
+    scene.session.run(&format!("SELECT queen.cancel('{QUEUE}', message_id) FROM queen.messages('{QUEUE}')")).await;
+    scene.event("told", "export").await;
+    println!("{}: told of the cancel after {:.2?}", language.name, begun.elapsed());
 }

@@ -53,6 +53,16 @@ pub async fn the_probe_fails_if_cancelled_jobs_hold_all_places(language: Languag
     fails_the_probe(language, json!({"lease": 27}), true).await;
 }
 
+pub async fn the_probe_fails_until_the_worker_has_reached_its_database(language: Language) {
+    let scene = Scene::new(language).await;
+    let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));
+    relay.cut_off();
+    let _worker = scene.worker(json!({"database": url, "health_file": file}));
+    wait_for("a login", async || relay.accepted() > 0).await;
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    assert!(!file.exists());
+}
+
 pub async fn the_probe_passes_during_an_outage_of_the_database(language: Language) {
     let scene = Scene::new(language).await;
     let ((relay, url), file) = (scene.relay().await, scene.folder.join("health"));

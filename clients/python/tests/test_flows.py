@@ -11,7 +11,20 @@ import psycopg
 import pytest
 
 from conftest import URL, running, value
-from queen_jobs import Context, Fatal, FlowCounts, Worker, cancel, current_job, flow_state, hooks, job, seal_flow
+from queen_jobs import (
+    Context,
+    Fatal,
+    FlowCounts,
+    Worker,
+    cancel,
+    cancel_flow,
+    current_job,
+    flow_members,
+    flow_state,
+    hooks,
+    job,
+    seal_flow,
+)
 from queen_jobs.testing import Jobs, capture
 
 
@@ -136,3 +149,19 @@ def test_what_a_flow_cannot_obey_is_refused(database: psycopg.Connection, queue:
         task.with_options(flow=uuid4()).add_cron("nightly", "@daily")
     odd = Context(headers={"x-queen-flow": 7, "x-queen-flow-counts": "many"})
     assert (odd.flow_id, odd.flow_counts) == (None, None)
+
+
+async def test_a_flow_lists_its_members_and_is_cancelled_whole(album: Album) -> None:
+    database, last = album.database, album.last.with_flow_options(keep_members=True)
+    flow_id = last.open_flow(database)
+    ids = album.member.with_options(flow=flow_id).enqueue_many(database, [{"fails": True}, {}])
+    await album.finish(flow_id)
+    assert [(one.id, one.outcome) for one in flow_members(database, flow_id)] == [
+        (ids[0], "dead"),
+        (ids[1], "completed"),
+    ]
+
+    flow_id = last.open_flow(database)
+    album.member.with_options(flow=last.with_options(flow=flow_id).open_flow(database)).enqueue(database)
+    assert cancel_flow(database, flow_id).cancelled == 3
+    assert [one.outcome for one in flow_members(database, flow_id)] == ["cancelled"]

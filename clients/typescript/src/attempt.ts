@@ -58,6 +58,7 @@ export class Run {
     control.keepsResult = this.#job?.keepResult ?? false;
     control.onProgress = (json) => {
       this.progress ??= new ProgressSender(connection, message, settings.logger);
+      control.beforeComplete ??= this.progress.finish.bind(this.progress);
       this.progress.set(json);
     };
     const attempts = this.#job?.retry.attempts ?? 1;
@@ -86,7 +87,7 @@ export class Run {
     } catch (error) {
       if (isInterruption(error, this.held)) return this.#end(GIVEN_BACK, error);
       if (!isDecoded && error instanceof PayloadError) {
-        return this.#withoutCall(this.mismatches.ofUnfitPayload(error.message, envelope, message), error);
+        return this.#withoutCall(await this.mismatches.ofUnfitPayload(error.message, message), error);
       }
       const alone = afterError(error, envelope.attempt, job.retry);
       const settlement = alone.status === "failed" && isBatch(message) ? splitBatch(summary(error)) : alone;

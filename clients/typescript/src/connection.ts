@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import pg from "pg";
 import { isEncrypted, refusalOfCertificate } from "./encryption.js";
+import { ownStatements } from "./hooks.js";
 import type { Servers } from "./servers.js";
 import { after, now, within } from "./waiting.js";
 
@@ -150,7 +151,8 @@ export class Connection {
   }
 
   #inTurn(sql: string, values: Value[], sleeps: number): Promise<{ rows: Row[]; sentAt: number }> {
-    const run = () => this.#run(sql, values, sleeps);
+    const send = () => this.#run(sql, values, sleeps);
+    const run = () => ownStatements.wrap?.(send) ?? send();
     const result = this.#last.then(run, run);
     this.#last = result;
     return result;

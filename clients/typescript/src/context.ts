@@ -4,7 +4,7 @@ import { type Database, fetchText, type Query, queryOf } from "./database.js";
 import { JobError, LeaseLostError } from "./errors.js";
 import type { FlowCounts } from "./flow-state.js";
 import { isObject, isUuid } from "./input.js";
-import type { Envelope, Message } from "./message.js";
+import { type Envelope, firstId, type Message } from "./message.js";
 import { encodeWithinLimit, type Returned, returnedOf } from "./returned.js";
 
 /** An attempt to run a job. Programs build such objects in their tests, so it gets no more members. */
@@ -47,7 +47,7 @@ export interface Context {
 
 /** What the function of a job gets: a `Context` with results, progress and flows. */
 export interface JobContext extends Context {
-  /** The flow of which the job is a member. A replayed dead letter has none, because it was counted as dead. */
+  /** The flow of which the job is a member. A replay has one only if the flow waits for it. */
   readonly flowId: string | undefined;
   /** How the members have ended, if this is the last job of a flow. */
   readonly flowCounts: FlowCounts | undefined;
@@ -113,6 +113,8 @@ export class Control {
   /** The result that `complete` has stored. */
   returned: Returned | undefined;
   onProgress: ((json: string) => void) | undefined;
+  /** Sends the newest progress, which needs the lease. */
+  beforeComplete: (() => Promise<void>) | undefined;
 
   /** `onComplete` learns that a transaction of the function holds the job. */
   constructor(readonly onComplete?: () => void) {}
@@ -192,6 +194,7 @@ export class Attempt implements JobContext {
     const query = queryOf(transaction);
     let returned: Returned | undefined;
     if (this.#control.keepsResult) returned = result.length === 0 ? NOT_PASSED : returnedOf(result[0]);
+    if (this.#control.beforeComplete) await this.#control.beforeComplete();
     if (this.#delivery) await acknowledge(query, this.#delivery.message, returned);
     this.#control.returned = returned;
     this.#control.isCompleted = true;
@@ -203,9 +206,8 @@ export class Attempt implements JobContext {
     if (!this.#delivery) return true;
     const { message, group } = this.#delivery;
     if (message.event) return areAllNew(query, message.event.ids, group);
-    // A replay names the job's first message in a header, which producers also use otherwise.
-    const cause = /^(dlq|repair):/.test(message.transactionId) ? this.headers["x-causation-id"] : undefined;
-    return (await fetchText(query, FIRST_TIME, [this.name, isUuid(cause) ? cause : message.id, group])) === "true";
+
+    return (await fetchText(query, FIRST_TIME, [this.name, firstId(message, this.headers), group])) === "true";
   };
 }
 

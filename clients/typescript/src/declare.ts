@@ -6,7 +6,7 @@ import type { Keeper } from "./keeper.js";
 import { summary } from "./policy.js";
 import { validate } from "./schema.js";
 import type { Settings } from "./settings.js";
-import { CONFIGURE, DECLARE, DECLARE_EVENTS, SCHEDULE } from "./statements.js";
+import { CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, SCHEDULE } from "./statements.js";
 import { RETRY_PAUSE, sleep } from "./waiting.js";
 
 /** How long new queues keep finished jobs: a week. */
@@ -26,12 +26,17 @@ export interface Declared {
   wishes: string | null;
 }
 
-async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
-  const { group, ordered, events, logger } = settings;
+function wishesOf(settings: Settings): object {
+  const { ordered, events } = settings;
   const attempts = Math.max(...[...settings.jobs.values()].map((job) => job.retry.attempts));
-  const wishes = events
+  return events
     ? { ...events, attempts }
     : { attempts, ordered, copies: false, keepSeconds: KEEP_SECONDS, setKeepSeconds: settings.keepFinished };
+}
+
+async function declareQueues(connection: Connection, settings: Settings): Promise<Declared> {
+  const { group, ordered, events, logger } = settings;
+  const wishes = wishesOf(settings);
   const orderedQueues = new Set(ordered ? settings.queues : []);
   for (const queue of settings.queues) {
     const { rows } = await connection.fetch(events ? DECLARE_EVENTS : DECLARE, [queue, group, JSON.stringify(wishes)]);
@@ -70,7 +75,9 @@ export async function declareAtStart(
   await checkPayloads(settings);
   do {
     try {
-      const declared = await declareQueues(connection, settings).catch((error) => unchecked(error, settings));
+      const declared = await declareQueues(connection, settings).catch((error) =>
+        readSetup(error, connection, settings),
+      );
       await keeper.start({ isAdmin: declared.isChecked });
       return declared;
     } catch (error) {
@@ -88,14 +95,30 @@ async function checkPayloads({ schedules }: Settings): Promise<void> {
   }
 }
 
-/** The role `queen_consumer` cannot read the options of a queue, so the worker cannot tell whether they are set. */
-function unchecked(error: unknown, { queues, ordered, events, logger }: Settings): Declared {
+/** If the login may not declare the queues, takes them as they are, and warns of those that lack something. */
+async function readSetup(error: unknown, connection: Connection, settings: Settings): Promise<Declared> {
+  const { queues, group, ordered, events, rates, logger } = settings;
   if (events) throwWithAdvice(error, "queen_consumer");
   if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throwWithAdvice(error, "queen_admin");
-  logger.warn(
-    `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
-      `(${queues.join(", ")}). They hold only if an administrator has run \`worker.declare\` with the same jobs. ` +
-      "If so, nothing is wrong",
-  );
-  return { isChecked: false, orderedQueues: new Set(ordered ? queues : []), wishes: null };
+  const [orderedQueues, others] = [new Set(ordered ? queues : []), new Set(queues)];
+  try {
+    for (const queue of queues) {
+      const { rows } = await connection.fetch(JOB_SETUP, [queue, group, JSON.stringify(wishesOf(settings))]);
+      const { mode, isDeclared, rateLimit, ratePeriodSeconds } = JSON.parse(rows[0]?.[0] ?? "");
+      const rate = rates.get(queue);
+      if (mode === "ordered") orderedQueues.add(queue);
+      if (isDeclared && (!rate || (rate.limit === rateLimit && rate.seconds === ratePeriodSeconds)))
+        others.delete(queue);
+    }
+  } catch (refusal) {
+    // Its pops say which role it lacks.
+    if (sqlState(refusal) !== INSUFFICIENT_PRIVILEGE) throw refusal;
+  }
+  if (others.size > 0) {
+    logger.warn(
+      `this login lacks the role queen_admin, so it does not set the rate limit and other options of its queues ` +
+        `(${[...others].join(", ")}), which lack some. Let an administrator run \`worker.declare\` with the same jobs`,
+    );
+  }
+  return { isChecked: false, orderedQueues, wishes: null };
 }

@@ -1,9 +1,9 @@
 // Stores, cancels and finds jobs on a connection of the library's user.
 
 import { type Database, fetchJson, fetchText, type Query, queryOf } from "./database.js";
-import type { FlowRow } from "./flow-state.js";
+import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "./flow-state.js";
 import { pushGathered } from "./gather.js";
-import { callBeforeEnqueue } from "./hooks.js";
+import { callBeforeEnqueue, hooks, type Sending, sendings } from "./hooks.js";
 import { type Duration, isObject, isUuid, knownOptions, oneOf, optional, seconds, text, time } from "./input.js";
 import { encode } from "./json.js";
 import { isPlainPool } from "./pg-pool.js";
@@ -70,8 +70,15 @@ export interface PushArguments {
 
 const PUSH_WITH_STATUS = "SELECT message_id || ' ' || status AS result FROM queen.push_items($1::text)";
 
-const OPEN_FLOW = `SELECT queen.open_flow($1::text, $2::text::jsonb, $3::text, nullif($4::text, '')::jsonb, $5::text,
-  nullif($6::text, '')::uuid, nullif($7::text, ''))::text AS result`;
+const OPEN_FLOW = `queen.open_flow($1::text, $2::text::jsonb, $3::text, nullif($4::text, '')::jsonb, $5::text,
+  nullif($6::text, '')::uuid, nullif($7::text, ''))`;
+
+const FLOW_MEMBERS = `SELECT 'json:' || coalesce(json_agg(json_strip_nulls(json_build_object(
+    'id', message_id, 'queue', queue, 'state', state, 'outcome', outcome, 'valueJson', result_text,
+    'resultError', result_error, 'error', error)) ORDER BY ordinality), '[]')::text AS result
+  FROM queen.flow_members($1::text::uuid) WITH ORDINALITY`;
+
+const CANCEL_FLOW = "SELECT 'json:' || queen.cancel_flow($1::text::uuid)::text AS result";
 
 const SEAL_FLOW = "SELECT queen.seal_flow($1::text::uuid)::text AS result";
 
@@ -108,7 +115,9 @@ export interface Store {
   cancel(job: JobType, id: string, group: string | undefined): Promise<Cancelled>;
   state(job: JobType, id: string, group: string | undefined): Promise<JobState>;
   result(job: JobType, id: string, group: string | undefined): Promise<ResultRow>;
-  openFlow(last: Batch, name: string, group: string | undefined): Promise<string>;
+  openFlow(last: Batch, settings: FlowSettings): Promise<string>;
+  flowMembers(id: string): Promise<MemberRow[]>;
+  cancelFlow(id: string): Promise<CancelledFlow>;
   sealFlow(id: string): Promise<boolean>;
   flowState(id: string): Promise<FlowRow | undefined>;
 }
@@ -157,11 +166,21 @@ class DatabaseStore implements Store {
     return fetchJson(this.query, READ_RESULT, [job.queue, id, group ?? ""]);
   }
 
-  openFlow({ job, bodies, named, ownHeaders }: Batch, name: string, group: string | undefined): Promise<string> {
+  openFlow({ job, bodies, named, ownHeaders }: Batch, settings: FlowSettings): Promise<string> {
+    const { name, group, keepsMembers, stopsOnFailure } = settings;
     const headers = ownHeaders ? ownHeaders[0] : named.headers;
     const values = [job.queue, bodies[0], named.partition, headers, name, named.flowId, group];
     const texts = values.map((value) => value ?? "");
-    return fetchText(this.query, OPEN_FLOW, texts);
+    const call = keepsMembers ? `queen.configure_flow(${OPEN_FLOW}, true, ${stopsOnFailure})` : OPEN_FLOW;
+    return fetchText(this.query, `SELECT ${call}::text AS result`, texts);
+  }
+
+  flowMembers(id: string): Promise<MemberRow[]> {
+    return fetchJson(this.query, FLOW_MEMBERS, [id]);
+  }
+
+  cancelFlow(id: string): Promise<CancelledFlow> {
+    return fetchJson(this.query, CANCEL_FLOW, [id]);
   }
 
   async sealFlow(id: string): Promise<boolean> {
@@ -240,12 +259,38 @@ function uniqueKeyOf(job: JobType, { unique, uniquePerJob }: EnqueueOptions): st
   return keyPerJob(job.name, uniquePerJob);
 }
 
-/** Returns the headers of one job, as the hooks have left them. */
-export function headersAfterHooks({ name, queue }: JobType, named: PushArguments): string | undefined {
-  const job = Object.freeze({ name, queue, headers: JSON.parse(named.headers ?? "{}") });
-  callBeforeEnqueue(job);
-  const json = encode("headers", job.headers);
-  return json === "{}" ? undefined : json;
+/** Shows each job to the hooks, sends the jobs with the headers that these have left, and tells how that has ended. */
+export function withHooks<Ids extends string | string[]>(
+  batch: Omit<Batch, "ownHeaders">,
+  send: (batch: Batch) => Promise<Ids>,
+): Promise<Ids> {
+  return hooks.before.length === 0 ? send({ ...batch, ownHeaders: undefined }) : announce(batch, send);
+}
+
+async function announce<Ids extends string | string[]>(
+  batch: Omit<Batch, "ownHeaders">,
+  send: (batch: Batch) => Promise<Ids>,
+): Promise<Ids> {
+  const { job, named } = batch;
+  const isDelayed = Boolean(named.delaySeconds || named.deliverAt);
+  const watched: Sending[] = [];
+  try {
+    const ownHeaders = batch.bodies.map(() => {
+      const one = Object.freeze({ name: job.name, queue: job.queue, headers: JSON.parse(named.headers ?? "{}") });
+      const sending = { isDelayed };
+      sendings.set(one, sending);
+      watched.push(sending);
+      callBeforeEnqueue(one);
+      const json = encode("headers", one.headers);
+      return json === "{}" ? undefined : json;
+    });
+    const ids = await send({ ...batch, ownHeaders });
+    for (const [n, sending] of watched.entries()) sending.onEnd?.(typeof ids === "string" ? ids : ids[n]);
+    return ids;
+  } catch (error) {
+    for (const sending of watched) sending.onEnd?.(undefined, error);
+    throw error;
+  }
 }
 
 function partitionOf(job: JobType, options: EnqueueOptions): string {

@@ -1,6 +1,6 @@
 // What the database tells about a flow.
 
-import type { JobOutcome } from "./result.js";
+import type { JobOutcome, ResultRow } from "./result.js";
 
 /** How many members a flow has, and how many of them have each outcome. */
 export type FlowCounts = Record<"total" | JobOutcome, number>;
@@ -23,3 +23,19 @@ export interface FlowState {
 type Times = "createdAt" | "sealedAt" | "endedAt";
 
 export type FlowRow = Omit<FlowState, Times> & Partial<Record<Times, string>>;
+
+export type MemberRow = ResultRow & { id: string; queue: string };
+
+/** What `cancelFlow` has done. */
+export interface CancelledFlow {
+  cancelled: number;
+  /** The jobs that go on, by the reasons of `queen.cancel_flow`, such as `ordered`. */
+  left: Record<string, number>;
+}
+
+export interface FlowSettings {
+  name: string;
+  group: string | undefined;
+  keepsMembers: boolean;
+  stopsOnFailure: boolean;
+}

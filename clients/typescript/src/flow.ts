@@ -2,8 +2,8 @@
 
 import type { Database } from "./database.js";
 import { type EnqueueOptions, flowId, storeOf } from "./enqueue.js";
-import type { FlowState } from "./flow-state.js";
-import { dateOf } from "./result.js";
+import type { CancelledFlow, FlowState } from "./flow-state.js";
+import { dateOf, type JobResult, resultOf } from "./result.js";
 
 /** Those of `enqueue` apply to the last job. `flow` makes it a member of another flow. */
 export interface FlowOptions
@@ -12,6 +12,13 @@ export interface FlowOptions
   name?: string | undefined;
   /** Wait only for this consumer group. By default, a member has ended when all groups that read it have settled it. */
   group?: string | undefined;
+  /** Keep the members' outcomes and results for `flowMembers`, and wait for their replays. */
+  keepMembers?: boolean | undefined;
+  /**
+   * Run the last job only if all members are completed. While one is a dead letter, the flow waits for its replay. This
+   * keeps the members, too.
+   */
+  stopOnFailure?: boolean | undefined;
 }
 
 /**
@@ -28,4 +35,23 @@ export async function flowState(database: Database, id: string): Promise<FlowSta
   return (
     row && { ...row, createdAt: dateOf(row.createdAt), sealedAt: dateOf(row.sealedAt), endedAt: dateOf(row.endedAt) }
   );
+}
+
+export interface FlowMember<Result = unknown> extends JobResult<Result> {
+  readonly id: string;
+  readonly queue: string;
+}
+
+/**
+ * Returns what has become of each member, in the order in which they were added. The flow needs `keepMembers` or
+ * `stopOnFailure`. In its last job, pass the `id` of the context.
+ */
+export async function flowMembers<Result = unknown>(database: Database, id: string): Promise<FlowMember<Result>[]> {
+  const rows = await storeOf(database).flowMembers(flowId("id", id));
+  return rows.map((row) => Object.assign(resultOf<Result>(row), { id: row.id, queue: row.queue }));
+}
+
+/** Cancels a flow's last job, its unfinished members, and the flows among them. */
+export async function cancelFlow(database: Database, id: string): Promise<CancelledFlow> {
+  return storeOf(database).cancelFlow(flowId("id", id));
 }

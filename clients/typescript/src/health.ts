@@ -1,18 +1,25 @@
 // The probe of a worker: a file that stays fresh for as long as the worker could start a job.
 
-import { rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { accessSync, constants, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { summary } from "./policy.js";
 import type { Settings } from "./settings.js";
 
 const TOUCH_INTERVAL_MS = 1000;
 
-/** Touches the file every second, unless all places are stuck. Returns a function that ends this and removes the file. */
-export function watchHealth({ healthFile, concurrency, logger }: Settings, stuckPlaces: () => number): () => void {
+export interface Health {
+  /** Creates the file, and touches it every second, unless all places are stuck. */
+  start(stuckPlaces: () => number): void;
+  /** Removes the file. */
+  end(): void;
+}
+
+/** Throws if the file cannot be written. */
+export function prepareHealth({ healthFile, concurrency, logger }: Settings): Health {
   // The program may change its working directory.
   const file = healthFile === undefined ? undefined : resolve(healthFile);
   try {
-    if (file) touch(file);
+    if (file) accessSync(exists(file) ? file : dirname(file), constants.W_OK);
   } catch (error) {
     throw new Error(`cannot write \`healthFile\`: ${summary(error)}`, { cause: error });
   }
@@ -25,7 +32,10 @@ export function watchHealth({ healthFile, concurrency, logger }: Settings, stuck
       hasWarned = true;
     }
   };
-  const timer = setInterval(() => {
+  const remove = () => withFile((file) => rmSync(file, { force: true }));
+  // That of a killed process must not pass for this one's.
+  remove();
+  const check = (stuckPlaces: () => number) => {
     const isStuck = stuckPlaces() >= concurrency;
     if (!isStuck) withFile(touch);
     else if (!wasStuck) {
@@ -35,17 +45,28 @@ export function watchHealth({ healthFile, concurrency, logger }: Settings, stuck
       );
     }
     wasStuck = isStuck;
-  }, TOUCH_INTERVAL_MS);
-  return () => {
-    clearInterval(timer);
-    withFile((file) => rmSync(file, { force: true }));
   };
+  let timer: NodeJS.Timeout | undefined;
+  return {
+    start(stuckPlaces) {
+      check(stuckPlaces);
+      timer = setInterval(check, TOUCH_INTERVAL_MS, stuckPlaces);
+    },
+    end() {
+      clearInterval(timer);
+      remove();
+    },
+  };
+}
+
+function exists(file: string): boolean {
+  const found = statSync(file, { throwIfNoEntry: false });
+  if (found && !found.isFile()) throw new Error(`${file} is not a regular file`);
+  return found !== undefined;
 }
 
 /** Synchronous, because jobs can keep the thread pool busy while the worker is fine. */
 function touch(file: string): void {
-  const found = statSync(file, { throwIfNoEntry: false });
-  if (found && !found.isFile()) throw new Error(`${file} is not a regular file`);
-  if (found) utimesSync(file, new Date(), new Date());
+  if (exists(file)) utimesSync(file, new Date(), new Date());
   else writeFileSync(file, "");
 }

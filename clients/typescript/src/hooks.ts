@@ -44,6 +44,18 @@ interface Hooks {
 /** A list is replaced and never changed, so that a running attempt keeps its hooks. */
 export const hooks = shared<Hooks>("hooks", () => ({ before: [], around: [], after: [] }));
 
+/** What an integration can learn about a `NewJob`. */
+export interface Sending {
+  readonly isDelayed: boolean;
+  /** Gets the job's id when its statement has ended, or the error. */
+  onEnd?: (id: string | undefined, error?: unknown) => void;
+}
+
+export const sendings = shared("sendings", () => new WeakMap<NewJob, Sending>());
+
+/** An integration keeps the statements of workers out of its traces with this. */
+export const ownStatements = shared<{ wrap?: (<T>(run: () => T) => T) | undefined }>("own-statements", () => ({}));
+
 function register<Kind extends keyof Hooks>(kind: Kind, hook: Hooks[Kind][number]): () => void {
   if (typeof hook !== "function") throw new TypeError("a hook must be a function");
   const lists: Record<Kind, readonly unknown[]> = hooks;

@@ -7,7 +7,6 @@ import {
   body,
   type Cancelled,
   type EnqueueOptions,
-  headersAfterHooks,
   type JobState,
   jobId,
   type Priority,
@@ -15,9 +14,9 @@ import {
   pushArguments,
   type Store,
   storeOf,
+  withHooks,
 } from "./enqueue.js";
 import type { FlowOptions } from "./flow.js";
-import { hooks } from "./hooks.js";
 import { count, type Duration, knownOptions, oneOf, optional, seconds, text, wholeSeconds } from "./input.js";
 import { encode } from "./json.js";
 import { type JobResult, resultOf, untilEnded } from "./result.js";
@@ -184,12 +183,14 @@ export class Job<Input, Output = Input, Result = unknown> {
 
   /**
    * Opens a flow with this job as its last one, and returns the id of both. The job is enqueued once, when `sealFlow` has
-   * been called and all members have ended, in whichever way.
+   * been called and all members have ended.
    */
   async openFlow(database: Database, payload: Input, options: FlowOptions = {}): Promise<string> {
     knownOptions("openFlow", options, [
       "name",
       "group",
+      "keepMembers",
+      "stopOnFailure",
       "flow",
       "key",
       "priority",
@@ -197,9 +198,16 @@ export class Job<Input, Output = Input, Result = unknown> {
       "correlationId",
       "headers",
     ]);
-    const { name = this.name, group, ...rest } = options;
+    const { name = this.name, group, keepMembers = false, stopOnFailure = false, ...rest } = options;
+    const stopsOnFailure = oneOf("stopOnFailure", stopOnFailure, [true, false]);
+    const keepsMembers = oneOf("keepMembers", keepMembers, [true, false]) || stopsOnFailure;
     const open = (store: Store, last: Batch) =>
-      store.openFlow(last, text("name", name), optional("group", group, text));
+      store.openFlow(last, {
+        name: text("name", name),
+        group: optional("group", group, text),
+        keepsMembers,
+        stopsOnFailure,
+      });
     return submit(this, database, [payload], rest, open);
   }
 
@@ -227,7 +235,7 @@ export function readRate(rate: JobOptions["rate"]): { limit: number; seconds: nu
 const push = (store: Store, batch: Batch) => store.push(batch);
 
 /** Checks jobs, calls their hooks, and sends them. */
-async function submit<Sent>(
+async function submit<Sent extends string | string[]>(
   job: AnyJob,
   database: Database,
   payloads: readonly unknown[],
@@ -246,8 +254,7 @@ async function submit<Sent>(
     }
   }
   const bodies = texts.map((json) => body(job, json, options));
-  const ownHeaders = hooks.before.length === 0 ? undefined : bodies.map(() => headersAfterHooks(job, named));
-  return send(store, { job, bodies, named, options, ownHeaders });
+  return withHooks({ job, bodies, named, options }, (batch) => send(store, batch));
 }
 
 /** A job without a payload has an empty object, which the workers of other languages can read. */

@@ -10,6 +10,9 @@ import type { Settlement } from "./policy.js";
 import { RENEW } from "./statements.js";
 import { Bell, now, RETRY_PAUSE, sleep } from "./waiting.js";
 
+/** How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds. */
+const CHECK_INTERVAL = 0.5;
+
 /** A message that this worker has taken and not settled. */
 export interface Held {
   readonly message: Message;
@@ -68,6 +71,15 @@ export class Leases {
     }
   }
 
+  /** Interrupts the jobs that are cancelled. */
+  async watchCancels(closed: AbortSignal): Promise<void> {
+    for (let before = new Set<Held>(); await sleep(CHECK_INTERVAL, closed); before = new Set(this.held.values())) {
+      const running = this.leased().filter((held) => before.has(held) && !held.settlement);
+      // The renewals report failures. One for a second changes no lease that lasts longer.
+      for (const part of byQueue(running, (held) => held.message)) await this.renewOnce(part, 1).catch(() => {});
+    }
+  }
+
   /** Interrupts the jobs whose lease has run out without an answer from the database. */
   async watchClock(closed: AbortSignal): Promise<void> {
     let pause: number;
@@ -88,7 +100,7 @@ export class Leases {
 
   private async tryToRenew(asked: Held[], closed: AbortSignal): Promise<boolean> {
     try {
-      await this.renewOnce(asked);
+      await this.renewOnce(asked, this.seconds);
       return true;
     } catch (error) {
       const parts = isShardLost(error) ? byQueue(asked, (held) => held.message) : [];
@@ -98,16 +110,17 @@ export class Leases {
     }
   }
 
-  private async renewOnce(asked: Held[]): Promise<void> {
+  private async renewOnce(asked: Held[], seconds: number): Promise<void> {
     if (asked.length === 0) return;
-    const { rows, sentAt } = await this.connection.fetch(RENEW, [this.ids(asked), this.seconds]);
+    const { rows, sentAt } = await this.connection.fetch(RENEW, [this.ids(asked), seconds]);
     const renewed = new Set<string>();
     for (const [lease, partition, first, last] of rows) {
       for (let offset = Number(first); offset <= Number(last); offset++) renewed.add(`${lease} ${partition} ${offset}`);
     }
     for (const held of asked) {
       const { leaseId, partitionId, offset } = held.message;
-      if (renewed.has(`${leaseId} ${partitionId} ${offset}`)) held.expiresAt = sentAt + this.seconds;
+      if (renewed.has(`${leaseId} ${partitionId} ${offset}`))
+        held.expiresAt = Math.max(held.expiresAt, sentAt + seconds);
       else if (!held.settlement && !held.control.isCompleted) {
         if (now() < held.expiresAt) held.cancelledAt = now();
         this.drop(held, "its lease has ended, or it was cancelled");

@@ -90,7 +90,12 @@ export class Loop {
     const closing = new AbortController();
     const { signal: closed } = closing;
     const taker = this.#takeJobs();
-    const keepers = [this.#settler.run(closed), this.leases.renew(closed), this.leases.watchClock(closed)];
+    const keepers = [
+      this.#settler.run(closed),
+      this.leases.renew(closed),
+      this.leases.watchClock(closed),
+      this.leases.watchCancels(closed),
+    ];
     await aborted(this.stop);
     await this.#end(taker);
     closing.abort();
@@ -267,7 +272,7 @@ export class Loop {
     try {
       const settlement = await run.perform();
       // The broker accepts progress only while the job is leased.
-      if (run.progress) await run.progress.sent;
+      if (run.progress) await run.progress.finish();
       // In an ordered partition, a deferral would count towards `maxDeliveries`.
       const isDeferred = settlement.status === "retry" && settlement.delay !== undefined;
       const isReleased = isDeferred && this.declared.orderedQueues.has(held.message.queue);

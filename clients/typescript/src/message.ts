@@ -50,7 +50,15 @@ export interface Envelope {
   key?: string;
 }
 
-type Stored = Pick<Message, "id" | "body" | "headers" | "failures" | "deferrals" | "storedAtMs">;
+type Stored = Pick<Message, "id" | "body" | "headers" | "failures" | "deferrals" | "storedAtMs"> & {
+  transactionId?: string;
+};
+
+/** Returns the id of the job's first message. A replay names it in a header, which producers also use otherwise. */
+export function firstId({ id, transactionId = "" }: Stored, headers: Record<string, unknown>): string {
+  const cause = /^(dlq|repair):/.test(transactionId) ? headers["x-causation-id"] : undefined;
+  return isUuid(cause) ? cause : id;
+}
 
 /** Returns `undefined` if the message is not a job. */
 export function readJob(message: Stored): Envelope | undefined {
@@ -65,8 +73,10 @@ export function readJob(message: Stored): Envelope | undefined {
   if (!isWhole(attempt) || !isWhole(deferrals) || !isWhole(enqueuedAtMs)) return undefined;
   if (correlationId !== undefined && typeof correlationId !== "string") return undefined;
   const headers = message.headers === null ? undefined : parse(message.headers);
+  // The last job of a flow keeps the flow's id through replays.
+  const isLast = id === message.id && isObject(headers) && "x-queen-flow-counts" in headers;
   return {
-    id: id as string,
+    id: isLast ? firstId(message, headers) : (id as string),
     name: body.job_type,
     payload: body.payload,
     // The broker counts the failures of this message. The body has the attempts of earlier messages for the job.

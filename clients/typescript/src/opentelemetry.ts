@@ -4,6 +4,7 @@
 import {
   type Attributes,
   context as contexts,
+  createContextKey,
   createTraceState,
   isSpanContextValid,
   type Span,
@@ -20,10 +21,22 @@ import {
   type EndedAttempt,
   integrate,
   type NewJob,
+  ownStatements,
+  sendings,
 } from "./hooks.js";
 
 /** Later versions may have more fields. */
 const TRACEPARENT = /^(?!ff|00.{53}-)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(?:-|$)/;
+
+const NEW_TRACE_HEADER = "x-new-trace";
+
+/** The key of the SDK's `suppressTracing`. */
+const SUPPRESS_TRACING = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
+
+export interface OpenTelemetryOptions {
+  /** A job that this process enqueues for later begins a new trace, which links to its producer. */
+  linkDelayedJobs?: boolean | undefined;
+}
 
 const spans = new WeakMap<AttemptContext, Span>();
 const tracer = () => trace.getTracer("queen-jobs");
@@ -32,9 +45,14 @@ const tracer = () => trace.getTracer("queen-jobs");
  * Records a span for each job that the process enqueues, and for each attempt. The program sets up the SDK. Returns a
  * function that turns this off.
  */
-export function enableOpenTelemetry(): () => void {
+export function enableOpenTelemetry(options: OpenTelemetryOptions = {}): () => void {
+  const wrap = <T>(run: () => T) => contexts.with(contexts.active().setValue(SUPPRESS_TRACING, true), run);
+  ownStatements.wrap = wrap;
   return integrate("opentelemetry", [
-    beforeEnqueue((job) => recordCreation(job)),
+    () => {
+      if (ownStatements.wrap === wrap) ownStatements.wrap = undefined;
+    },
+    beforeEnqueue((job) => recordCreation(job, options)),
     aroundAttempt((context, run) => contexts.with(trace.setSpan(contexts.active(), startAttempt(context)), run)),
     afterAttempt((attempt) => endAttempt(attempt)),
   ]);
@@ -50,10 +68,20 @@ function attributesOf(operation: string, { queue, name }: NewJob | AttemptContex
   };
 }
 
-function recordCreation(job: NewJob): void {
+function recordCreation(job: NewJob, { linkDelayedJobs }: OpenTelemetryOptions): void {
   const options = { kind: SpanKind.PRODUCER, attributes: attributesOf("create", job) };
   const span = tracer().startSpan(`create ${job.queue}`, options);
-  span.end();
+  const sending = sendings.get(job);
+  // An older copy of this package tells nothing.
+  if (!sending) span.end();
+  else {
+    sending.onEnd = (id, error) => {
+      if (id) span.setAttribute("messaging.message.id", id);
+      else fail(span, error);
+      span.end();
+    };
+  }
+  if (linkDelayedJobs && sending?.isDelayed) job.headers[NEW_TRACE_HEADER] ??= true;
   const created = span.spanContext();
   if (job.headers.traceparent !== undefined || !isSpanContextValid(created)) return;
   job.headers.traceparent = `00-${created.traceId}-${created.spanId}-${created.traceFlags.toString(16).padStart(2, "0")}`;
@@ -72,7 +100,10 @@ function producerOf({ traceparent, tracestate }: AttemptContext["headers"]): Spa
 /** Later attempts only link to the producer, so that a retry tomorrow does not extend the trace of today's request. */
 function startAttempt(context: AttemptContext): Span {
   const producer = producerOf(context.headers);
-  const parent = context.attempt === 1 && context.deferrals === 0 ? producer : undefined;
+  const parent =
+    context.attempt === 1 && context.deferrals === 0 && context.headers[NEW_TRACE_HEADER] !== true
+      ? producer
+      : undefined;
   const attributes = {
     ...attributesOf("process", context),
     "messaging.message.id": context.id,
@@ -89,12 +120,14 @@ function startAttempt(context: AttemptContext): Span {
 }
 
 /** The text of an error can quote the payload, so the span gets only its type. */
+function fail(span: Span, error: unknown): void {
+  span.setAttribute("error.type", error instanceof Error ? error.name : "_OTHER");
+  span.setStatus({ code: SpanStatusCode.ERROR });
+}
+
 function endAttempt({ context, outcome, error }: EndedAttempt): void {
   const span = spans.get(context);
   if (!span) return;
-  if (outcome === "retry" || outcome === "dead") {
-    span.setAttribute("error.type", error instanceof Error ? error.name : "_OTHER");
-    span.setStatus({ code: SpanStatusCode.ERROR });
-  }
+  if (outcome === "retry" || outcome === "dead") fail(span, error);
   span.end();
 }

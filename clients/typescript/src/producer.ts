@@ -4,8 +4,8 @@ export type { Context, EventContext, JobContext } from "./context.js";
 export type { Database, Query } from "./database.js";
 export type { Cancelled, EnqueueOptions, JobState, Priority } from "./enqueue.js";
 export { Deferred, Fatal, JobError, LeaseLostError } from "./errors.js";
-export { type FlowOptions, flowState, sealFlow } from "./flow.js";
-export type { FlowCounts, FlowState } from "./flow-state.js";
+export { cancelFlow, type FlowMember, type FlowOptions, flowMembers, flowState, sealFlow } from "./flow.js";
+export type { CancelledFlow, FlowCounts, FlowState } from "./flow-state.js";
 export { type BeforeEnqueue, beforeEnqueue, type NewJob } from "./hooks.js";
 export type { Duration } from "./input.js";
 export type {

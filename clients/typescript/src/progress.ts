@@ -5,10 +5,15 @@ import type { Connection } from "./connection.js";
 import type { Logger } from "./log.js";
 import type { Message } from "./message.js";
 import { SET_PROGRESS } from "./statements.js";
+import { now, sleep } from "./waiting.js";
+
+/** The shortest time between two statements for a running job, in seconds. */
+const SEND_INTERVAL = 0.1;
 
 export class ProgressSender {
-  /** Resolves when the newest progress is sent. It never rejects. */
-  sent: Promise<void> = Promise.resolve();
+  #sent: Promise<void> = Promise.resolve();
+  #nextAt = 0;
+  readonly #finished = new AbortController();
   #unsent: string | undefined;
 
   constructor(
@@ -18,11 +23,19 @@ export class ProgressSender {
   ) {}
 
   set(json: string): void {
-    if (this.#unsent === undefined) this.sent = this.sent.then(() => this.#send());
+    if (this.#unsent === undefined) this.#sent = this.#sent.then(() => this.#send());
     this.#unsent = json;
   }
 
+  /** Sends the newest progress at once. It never rejects. */
+  finish(): Promise<void> {
+    this.#finished.abort();
+    return this.#sent;
+  }
+
   async #send(): Promise<void> {
+    if (now() < this.#nextAt) await sleep(this.#nextAt - now(), this.#finished.signal);
+    this.#nextAt = now() + SEND_INTERVAL;
     const { id, leaseId, transactionId } = this.message;
     const values = [leaseId, transactionId, this.#unsent ?? null];
     this.#unsent = undefined;

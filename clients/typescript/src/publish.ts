@@ -1,8 +1,7 @@
 // Publishes events on a connection of the library's user.
 
 import type { Database } from "./database.js";
-import { headersAfterHooks, type JobType, pushArguments, storeOf } from "./enqueue.js";
-import { hooks } from "./hooks.js";
+import { type JobType, pushArguments, storeOf, withHooks } from "./enqueue.js";
 import { isObject, knownOptions, text } from "./input.js";
 import { encode } from "./json.js";
 
@@ -36,6 +35,5 @@ export async function publish(
   };
   const named = pushArguments(job, checked);
   const bodies = [encode("event", event)];
-  const ownHeaders = hooks.before.length === 0 ? undefined : [headersAfterHooks(job, named)];
-  return store.publish({ job, bodies, named, options: checked, ownHeaders });
+  return withHooks({ job, bodies, named, options: checked }, (batch) => store.publish(batch));
 }

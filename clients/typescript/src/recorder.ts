@@ -2,7 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import type { Batch, Cancelled, EnqueueOptions, JobState, PushArguments, Store } from "./enqueue.js";
-import type { FlowRow } from "./flow-state.js";
+import type { CancelledFlow, FlowRow, FlowSettings, MemberRow } from "./flow-state.js";
 import type { AnyJob } from "./job.js";
 import type { ResultRow } from "./result.js";
 import { warnOfOtherType } from "./unique.js";
@@ -18,7 +18,8 @@ export interface Entry {
   /** What its runs have left. */
   readonly row: Partial<ResultRow>;
   /** The flow whose last job it is. A duplicate makes its original a member once more. */
-  flow?: { name: string; isSealed: boolean; members: Entry[] };
+  flow?: FlowSettings & { isSealed: boolean; members: Entry[] };
+  replacedBy?: Entry | undefined;
 }
 
 /** An event that `capture` has kept from the database. */
@@ -71,8 +72,13 @@ export class Recorder implements Store {
       this.#lastJob(named.flowId)?.flow?.members.push(twin);
       return [twin.id];
     }
-    if (twin) twin.state = "unknown";
-    return this.#add(batch);
+    const ids = this.#add(batch);
+    if (twin) {
+      twin.state = "unknown";
+      twin.replacedBy = this.entries.at(-1);
+      this.#giveUpFailedFlows();
+    }
+    return ids;
   }
 
   async cancel(job: AnyJob, id: string): Promise<Cancelled> {
@@ -80,11 +86,12 @@ export class Recorder implements Store {
     if (!entry || entry.state === "unknown") return "unknown";
     if (!isPending(entry)) return entry.state === "running" ? "running" : "done";
     entry.state = "unknown";
+    this.#giveUpFailedFlows();
     return "cancelled";
   }
 
   async state(job: AnyJob, id: string): Promise<JobState> {
-    return this.#find(job, id)?.state ?? "unknown";
+    return this.#resolve(job, id)?.state ?? "unknown";
   }
 
   async result(job: AnyJob, id: string): Promise<ResultRow> {
@@ -92,21 +99,51 @@ export class Recorder implements Store {
   }
 
   resultRow(job: AnyJob, id: string): ResultRow {
-    const entry = this.#find(job, id);
-    if (!entry) return { state: "unknown" };
-    const { state, row } = entry;
+    const entry = this.#resolve(job, id);
+    return entry ? this.#rowOf(entry) : { state: "unknown" };
+  }
+
+  #rowOf({ state, row }: Entry): ResultRow {
     if (state === "scheduled" || state === "waiting" || state === "running") return { ...row, state };
     return { ...row, state: "ended", outcome: state === "done" ? "completed" : "cancelled" };
   }
 
-  async openFlow(last: Batch<AnyJob>, name: string): Promise<string> {
+  async openFlow(last: Batch<AnyJob>, settings: FlowSettings): Promise<string> {
     this.#checkFlow(last.named.flowId);
-    return this.#add(last, { name, isSealed: false, members: [] })[0] as string;
+    return this.#add(last, { ...settings, isSealed: false, members: [] })[0] as string;
+  }
+
+  #flow(id: string): NonNullable<Entry["flow"]> {
+    const flow = this.#lastJob(id)?.flow;
+    if (!flow) throw new Error(`the flow ${id} was not opened inside of this \`capture\``);
+    return flow;
+  }
+
+  /** Children come after their parents. */
+  #giveUpFailedFlows(): void {
+    for (const last of [...this.entries].reverse()) {
+      if (last.flow?.stopsOnFailure && last.flow.members.some(({ state }) => state === "unknown"))
+        last.state = "unknown";
+    }
+  }
+
+  async flowMembers(id: string): Promise<MemberRow[]> {
+    const { keepsMembers, members } = this.#flow(id);
+    if (!keepsMembers) throw new Error(`the flow ${id} does not keep its members; open it with \`keepMembers\``);
+    return members.map((member) => ({ ...this.#rowOf(member), id: member.id, queue: member.job.queue }));
+  }
+
+  async cancelFlow(id: string): Promise<CancelledFlow> {
+    this.#flow(id).isSealed = true;
+    const whole = (entry: Entry): Entry[] => [entry, ...(entry.flow?.members.flatMap(whole) ?? [])];
+    const pending = new Set(whole(this.#lastJob(id) as Entry).filter(isPending));
+    for (const entry of pending) entry.state = "unknown";
+    this.#giveUpFailedFlows();
+    return { cancelled: pending.size, left: {} };
   }
 
   async sealFlow(id: string): Promise<boolean> {
-    const flow = this.#lastJob(id)?.flow;
-    if (!flow) throw new Error(`the flow ${id} was not opened inside of this \`capture\``);
+    const flow = this.#flow(id);
     const wasOpen = !flow.isSealed;
     flow.isSealed = true;
     return wasOpen;
@@ -152,6 +189,12 @@ export class Recorder implements Store {
   /** A flow from outside of `capture` is accepted, so that a test can run a single member. */
   #checkFlow(id: string | undefined): void {
     if (id && this.flowRow(id)?.state === "finished") throw new Error(`the flow ${id} has finished`);
+  }
+
+  #resolve(job: AnyJob, id: string): Entry | undefined {
+    let entry = this.#find(job, id);
+    while (entry?.replacedBy) entry = entry.replacedBy;
+    return entry;
   }
 
   #find(job: AnyJob, id: string): Entry | undefined {

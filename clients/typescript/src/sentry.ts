@@ -3,6 +3,7 @@
 import { type AttemptContext, afterAttempt, aroundAttempt, integrate } from "./hooks.js";
 
 interface Description {
+  fingerprint: string[];
   tags: Record<string, string>;
   contexts: { queen: Record<string, unknown> };
 }
@@ -17,10 +18,17 @@ interface Scope {
 export interface SentrySdk {
   withIsolationScope<T>(callback: (scope: Scope) => T): T;
   captureException(error: unknown, description?: Description): unknown;
+  getActiveSpan?(): unknown;
+  startNewTrace?<T>(callback: () => T): T;
 }
 
 function describe({ name, queue, id, attempt }: AttemptContext): Description {
-  return { tags: { "queen.job": name, "queen.queue": queue }, contexts: { queen: { id, attempt } } };
+  // Without the name, Sentry would drop the same error of another job type as a duplicate.
+  return {
+    fingerprint: ["{{ default }}", name],
+    tags: { "queen.job": name, "queen.queue": queue },
+    contexts: { queen: { id, attempt } },
+  };
 }
 
 /**
@@ -40,7 +48,7 @@ export function enableSentry(sentry: SentrySdk): () => void {
       const { tags, contexts } = describe(context);
       scope.setTags(tags);
       scope.setContext("queen", contexts.queen);
-      return action();
+      return sentry.startNewTrace && !sentry.getActiveSpan?.() ? sentry.startNewTrace(action) : action();
     });
   return integrate("sentry", [
     aroundAttempt(isolate),
@@ -48,7 +56,7 @@ export function enableSentry(sentry: SentrySdk): () => void {
       if (outcome !== "dead") return;
       // This hook runs in the scope of the function, if that was called.
       if (isolated.has(context)) sentry.captureException(error, describe(context));
-      else isolate(context, () => sentry.captureException(error));
+      else isolate(context, () => sentry.captureException(error, describe(context)));
     }),
   ]);
 }

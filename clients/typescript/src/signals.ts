@@ -3,12 +3,15 @@
 import { constants } from "node:os";
 import type { Logger } from "./log.js";
 import { shared } from "./shared.js";
-import { after } from "./waiting.js";
+import { after, now } from "./waiting.js";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /** The seconds that a program has for its own cleanup after the stop. */
 const EXIT_TIME = 3;
+
+/** The same signal within so many seconds is no second one. A launcher such as npm passes on what its whole group has got. */
+const ECHO_TIME = 1;
 
 /** The workers of the process that wait for a signal, or stop after one. Only the last one warns. */
 const listening = shared<{ workers: number; warning?: NodeJS.Timeout }>("signals", () => ({ workers: 0 }));
@@ -16,8 +19,13 @@ const listening = shared<{ workers: number; warning?: NodeJS.Timeout }>("signals
 /** `serve` runs a worker until its signal aborts, and returns the number of functions that still run. */
 export async function untilSignal(serve: (stop: AbortSignal) => Promise<number>, logger: Logger): Promise<void> {
   const stop = new AbortController();
-  const onSignal = (name: (typeof STOP_SIGNALS)[number]) =>
-    stop.signal.aborted ? process.exit(128 + constants.signals[name]) : stop.abort(name);
+  let firstAt: number | undefined;
+  const onSignal = (name: (typeof STOP_SIGNALS)[number]) => {
+    if (firstAt === undefined) {
+      firstAt = now();
+      stop.abort(name);
+    } else if (name !== stop.signal.reason || now() > firstAt + ECHO_TIME) process.exit(128 + constants.signals[name]);
+  };
   for (const name of STOP_SIGNALS) process.on(name, onSignal);
   clearTimeout(listening.warning);
   listening.workers++;

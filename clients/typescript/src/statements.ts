@@ -64,7 +64,9 @@ export const KEEP_SCHEDULE = `SELECT status, again_in FROM queen.keep_schedule($
 
 export const KEEP_RATE = `SELECT status, again_in FROM queen.keep_rate($2, $3, $4, $5, $6) WHERE ${LOCK_TIMEOUT}`;
 
-export const HAS_HANDLER = `SELECT queen.has_handler($2, $3, $4, $5) WHERE ${LOCK_TIMEOUT}`;
+export const REFUSE = `SELECT queen.refuse_job($2, $3, $4, $5, make_interval(secs => $6)) WHERE ${LOCK_TIMEOUT}`;
+
+export const JOB_SETUP = `SELECT queen.job_setup($2, $3, $4::jsonb) WHERE ${LOCK_TIMEOUT}`;
 
 /** Returns a row if one of the queues has work. */
 export const HAS_WORK = `SELECT FROM unnest($2::text[]) queue WHERE queen.has_work(queue, $3) AND ${LOCK_TIMEOUT} LIMIT 1`;

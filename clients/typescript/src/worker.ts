@@ -2,7 +2,7 @@
 
 import { Connection } from "./connection.js";
 import { declareAtStart, declareOnce } from "./declare.js";
-import { watchHealth } from "./health.js";
+import { prepareHealth } from "./health.js";
 import { knownOptions } from "./input.js";
 import { Keeper } from "./keeper.js";
 import { Loop } from "./loop.js";
@@ -45,7 +45,7 @@ export class Worker {
 
   /**
    * Creates the queues and schedules, and sets their options. A worker does this when it starts. If its login lacks the
-   * role `queen_admin`, it logs a warning and uses the queues as they are, so call this when you deploy.
+   * role `queen_admin`, it uses the queues as they are, so call this when you deploy.
    */
   async declare(database: ConnectionOptions): Promise<void> {
     const servers = new Servers(database, this.#settings.logger);
@@ -64,7 +64,7 @@ export class Worker {
     );
     servers.warnOfUnobeyedOptions();
     let loop: Loop | undefined;
-    const endHealth = watchHealth(settings, () => loop?.stuckPlaces() ?? 0);
+    const health = prepareHealth(settings);
     // The loop aborts it, too, if the queues are empty.
     const stop = new AbortController();
     const onSignal = () => stop.abort();
@@ -86,6 +86,7 @@ export class Worker {
       // A worker that is stopped by now may have declared a schedule, which its last report frees.
       if (declared) {
         loop = new Loop(settings, declared, servers, name, stop);
+        health.start(() => loop?.stuckPlaces() ?? 0);
         const ending = new AbortController();
         const reports = reportPresence(connection, settings, name, loop, ending.signal);
         void keeper.run(ending.signal);
@@ -96,7 +97,7 @@ export class Worker {
     } finally {
       signal.removeEventListener("abort", onSignal);
       await connection.close();
-      endHealth();
+      health.end();
     }
     const left = loop?.running.size ?? 0;
     if (left > 0) logger.warn(`${left} jobs ignore their signal, and were given back`);

@@ -4,7 +4,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import pg from "pg";
-import { Deferred, Fatal, type JobContext, job, Worker } from "queen-jobs";
+import { Deferred, Fatal, flowMembers, type JobContext, job, sealFlow, Worker } from "queen-jobs";
 
 const settings: { database: string; folder: string; lease: number; next: string } = JSON.parse(
   process.env.WORKER_SETTINGS ?? "",
@@ -59,6 +59,48 @@ async function perform({ kind, n, answer = "" }: Member, context: JobContext): P
   return n;
 }
 
-const jobs = [member, report, answerIn("typescript").handle(({ n }) => ["typescript €", n])];
+function dieOnce(name: string): void {
+  if (existsSync(`${settings.folder}/${name}`)) return;
+  writeFileSync(`${settings.folder}/${name}`, "");
+  throw new Fatal(name);
+}
+
+const steps = { queue: "steps", keepResult: true } as const;
+const square = job({ ...steps, name: "square" }, ({ n }: { n: number }) => {
+  if (n === 2) dieOnce("square");
+  return n * n;
+});
+const total = job({ ...steps, name: "total" }, async (_: object, { id }) => {
+  dieOnce("total");
+  return (await flowMembers<number>(pool, id)).reduce((sum, { value }) => sum + value, 0);
+});
+const step = job({ ...steps, name: "step" }, async ({ name }: { name: string }, { id, flowCounts }) => {
+  dieOnce(name);
+  const before = flowCounts ? await flowMembers<string>(pool, id) : [];
+  return [...before.map(({ value }) => value), name].join(" ");
+});
+const begin = job({ ...steps, name: "begin" }, async ({ is_chain: isChain }: { is_chain: boolean }) => {
+  const then = { stopOnFailure: true };
+  const flow = await (isChain ? step.openFlow(pool, { name: "mail" }, then) : total.openFlow(pool, {}, then));
+  if (isChain) {
+    const ship = await step.openFlow(pool, { name: "ship" }, { ...then, flow });
+    await step.enqueue(pool, { name: "charge" }, { flow: ship });
+    await sealFlow(pool, ship);
+  } else {
+    await square.enqueueMany(pool, [{ n: 1 }, { n: 2 }, { n: 3 }], { flow });
+  }
+  await sealFlow(pool, flow);
+  return flow;
+});
+
+const jobs = [
+  member,
+  report,
+  square,
+  total,
+  step,
+  begin,
+  answerIn("typescript").handle(({ n }) => ["typescript €", n]),
+];
 await new Worker({ jobs, lease: `${settings.lease}s` }).run(settings.database);
 await pool.end();

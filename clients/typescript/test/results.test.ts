@@ -3,11 +3,14 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
+import pg from "pg";
 import {
   afterAttempt,
   aroundAttempt,
   type Context,
+  cancelFlow,
   Fatal,
+  flowMembers,
   flowState,
   type Handler,
   type Job,
@@ -198,4 +201,35 @@ test("a result has the type of its function, and a Handler needs only a Context"
   length.handle((text) => text);
   const wrapped: Handler<string> = (text, context: Context) => length.handler?.(text, context);
   assert.equal(await runJob(job({ queue: "any", name: "wrapped" }, wrapped), "four"), 4);
+});
+
+test("a flow is cancelled whole, in the database and in capture", async () => {
+  const task = job(keeping("task"), () => 1);
+  const check = async () => {
+    const flow = await task.openFlow(pool, undefined, { keepMembers: true });
+    const inner = await task.openFlow(pool, undefined, { flow });
+    await task.enqueue(pool, undefined, { flow: inner, delay: "1h" });
+    assert.deepEqual(await cancelFlow(pool, flow), { cancelled: 3, left: {} });
+    assert.deepEqual(
+      (await flowMembers(pool, flow)).map(({ id, outcome }) => [id, outcome]),
+      [[inner, "cancelled"]],
+    );
+  };
+  await capture(check);
+  await check();
+});
+
+test("a job that reports progress in a loop sends at most ten reports a second", async (t) => {
+  const query = t.mock.method(pg.Client.prototype, "query");
+  const busy = job(keeping("busy"), async (_, { progress }) => {
+    for (let n = 1; n <= 300; n++) {
+      progress(n);
+      await new Promise((next) => setTimeout(next, 3));
+    }
+  });
+  const [id, began] = [await busy.enqueue(pool), performance.now()];
+  await withWorker({ jobs: [busy] }, () => busy.wait(pool, id, LONG));
+  const sent = query.mock.calls.filter((call) => JSON.stringify(call.arguments[0]).includes("set_progress")).length;
+  assert.ok(sent > 0 && sent <= 2 + (performance.now() - began) / 100, `${sent} reports`);
+  assert.equal((await busy.result(pool, id)).progress, 300);
 });

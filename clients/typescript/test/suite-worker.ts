@@ -1,8 +1,9 @@
 // The worker for the suite in tests/workers, whose README describes its settings, jobs and events.
 
-import { closeSync, existsSync, fstatSync, openSync, writeSync } from "node:fs";
+import { appendFileSync, closeSync, existsSync, fstatSync, openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { trace } from "@opentelemetry/api";
+import { SpanStatusCode, trace } from "@opentelemetry/api";
+import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
 import pg from "pg";
 import { type Context, Deferred, type Duration, Fatal, job, Worker } from "queen-jobs";
 import { z } from "zod";
@@ -25,6 +26,7 @@ const settings: {
   health_file?: string;
   timeout?: number;
   trace?: boolean;
+  sentry?: boolean;
   enqueue?: string[];
 } = JSON.parse(process.env.WORKER_SETTINGS ?? "");
 
@@ -34,11 +36,39 @@ const script = z.object({ id: z.string(), runs: z.array(z.string()) });
 
 const duration = (seconds: number | undefined) => (seconds === undefined ? undefined : (`${seconds}s` as const));
 
+const addLine = (file: string, line: unknown) =>
+  appendFileSync(`${settings.folder}/${file}`, `${JSON.stringify(line)}\n`);
+
 if (settings.trace) {
   const { NodeTracerProvider } = await import("@opentelemetry/sdk-trace-node");
   const { enableOpenTelemetry } = await import("queen-jobs/opentelemetry");
-  new NodeTracerProvider().register();
-  enableOpenTelemetry();
+  const onEnd = (span: ReadableSpan) => {
+    const { name, attributes, status, events } = span;
+    const links = span.links.map((link) => link.context.traceId);
+    const common = { trace: span.spanContext().traceId, links, is_error: status.code === SpanStatusCode.ERROR };
+    addLine("spans", { name, attributes, status, events, ...common });
+  };
+  const nothing = async () => {};
+  new NodeTracerProvider({
+    spanProcessors: [{ onEnd, onStart: nothing, forceFlush: nothing, shutdown: nothing }],
+  }).register();
+  enableOpenTelemetry({ linkDelayedJobs: true });
+}
+
+if (settings.sentry) {
+  const Sentry = await import("@sentry/node");
+  const { enableSentry } = await import("queen-jobs/sentry");
+  Sentry.init({
+    dsn: "http://key@127.0.0.1:9/1",
+    transport: () => ({
+      async send([, items]) {
+        for (const [{ type }, item] of items) if (type === "event") addLine("reports", item);
+        return {};
+      },
+      flush: async () => true,
+    }),
+  });
+  enableSentry(Sentry);
 }
 
 function report(event: string, id: string, { attempt }: Context): void {
@@ -74,6 +104,10 @@ async function act(action: string, id: string, context: Context): Promise<unknow
       return report((await withClient(context.firstTime)) ? "first" : "repeated", id, context);
     case "fail":
       throw new RangeError("no rate for €");
+    case "leak":
+      throw new Error("postgres://u:hunter2secret@db/x");
+    case "again":
+      return withClient((client) => task.enqueue(client, { id, runs: ["done"] }, { delay: PAUSE }));
     case "garble":
       throw new Error(`\0\ud800${"é".repeat(1_000_000)}`);
     case "fatal":

@@ -87,8 +87,13 @@ pub(crate) trait Backend: Send + Sync {
         queue: &'a str,
         rate: Rate,
     ) -> BoxFuture<'a, Result<Kept, Error>>;
-    /// Returns whether another living worker can run a job.
-    fn has_handler<'a>(&'a self, wanted: &'a WantedHandler<'a>) -> BoxFuture<'a, Result<bool, Error>>;
+    /// Returns for how long a job that the worker cannot run is given back, or `None` if it becomes a dead letter.
+    fn refuse<'a>(&'a self, refusal: &'a Refusal<'a>) -> BoxFuture<'a, Result<Option<Duration>, Error>>;
+
+    /// Returns the mode of a queue without changing it, and whether [`Self::declare`] would leave it as it is.
+    fn read_setup<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<(Mode, bool), Error>> {
+        Box::pin(async { Ok((self.declare(setup).await?, true)) })
+    }
     /// Returns whether the group has a job that is due and not settled. Must not run at the same time as [`Self::wait`].
     fn has_work<'a>(&'a self, queue: &'a str, group: &'a str) -> BoxFuture<'a, Result<bool, Error>>;
     /// Replaces the progress of a job. Returns false if its lease has ended.
@@ -137,6 +142,16 @@ pub(crate) struct MessageKey {
 }
 
 impl MessageKey {
+    /// Returns the id of the job's first message. A replay names it in a header, which in other messages is the user's.
+    pub fn first_id(&self, headers: &Headers) -> Uuid {
+        let is_replay = ["dlq:", "repair:"].iter().any(|prefix| self.transaction_id.starts_with(prefix));
+        headers
+            .get("x-causation-id")
+            .filter(|_| is_replay)
+            .and_then(|id| id.as_str()?.parse().ok())
+            .unwrap_or(self.message_id)
+    }
+
     /// Returns the other events of a batch.
     pub fn others(&self) -> &[OtherEvent] {
         self.event.as_ref().map_or(&[], |event| &event.others)
@@ -320,11 +335,15 @@ pub(crate) fn broken(error: serde_json::Error) -> Error {
 }
 
 /// A job that `worker` cannot run.
-pub(crate) struct WantedHandler<'a> {
-    pub queue: &'a str,
+#[derive(Clone, Copy)]
+pub(crate) struct Refusal<'a> {
+    pub message: &'a MessageKey,
     pub group: &'a str,
-    pub job_type: &'a str,
+    /// `None` if only its arguments do not fit.
+    pub job_type: Option<&'a str>,
     pub worker: &'a str,
+    /// `None` if the user has not chosen a time.
+    pub wait: Option<Duration>,
 }
 
 /// What a worker reports about itself.

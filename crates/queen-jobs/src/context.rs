@@ -5,10 +5,11 @@ use crate::error::Error;
 use crate::flow_counts::FlowCounts;
 use crate::headers::{COUNTS_HEADER, Headers, ID_HEADER};
 use crate::job::{Job, Retry};
+use crate::progress::ProgressSender;
 use crate::returned::{Returned, storable};
 use crate::statement::{Connection, Statement};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -34,6 +35,7 @@ pub(crate) struct Fields {
     pub headers: Headers,
     pub age_at_start: Duration,
     pub started: Instant,
+    pub progress: OnceLock<Arc<ProgressSender>>,
     pub is_stopping: watch::Receiver<bool>,
 }
 
@@ -69,6 +71,7 @@ impl Context {
             headers: Headers::new(),
             age_at_start: Duration::ZERO,
             started: Instant::now(),
+            progress: OnceLock::new(),
             is_stopping: watch::channel(false).1,
         })
     }
@@ -169,6 +172,7 @@ impl Context {
     }
 
     async fn acknowledge(&self, mut connection: impl Connection, result: Option<Returned>) -> Result<(), Error> {
+        self.send_last_progress().await;
         if self.0.database.is_some() {
             let MessageKey { message_id, partition_id, transaction_id, lease, .. } = self.0.key.clone();
             let statement = match self.0.key.others().len() {
@@ -190,19 +194,26 @@ impl Context {
     }
 
     /// Replaces the job's progress, which [`ResultOf::read`](crate::ResultOf::read) shows at once. It stays through
-    /// retries. Returns false if the worker no longer has the job.
+    /// retries. Of more than ten calls a second, the newest value follows within 100 ms. Returns false
+    /// if the worker no longer has the job.
     ///
     /// # Errors
     /// Returns an error if the value is no JSON of at most 65,536 bytes, or if the statement fails.
     pub async fn progress(&self, progress: impl Serialize + Send) -> Result<bool, Error> {
         let json = storable(&progress).map_err(|problem| Error::Configuration(format!("the progress {problem}")))?;
         match &self.0.database {
-            Some(database) => database.0.set_progress(&self.0.key, json).await,
+            Some(database) => {
+                self.0
+                    .progress
+                    .get_or_init(|| ProgressSender::new(database.0.clone(), self.0.key.clone()))
+                    .set(json)
+                    .await
+            }
             None => Ok(true),
         }
     }
 
-    /// Returns the flow of which the job is a member. A replayed dead letter has none, because it was counted as dead.
+    /// Returns the flow of which the job is a member. A replay has one only if the flow waits for it.
     pub fn flow_id(&self) -> Option<Uuid> {
         Uuid::deserialize(self.0.headers.get(ID_HEADER)?).ok()
     }
@@ -230,10 +241,7 @@ impl Context {
                 _ => Err(Error::Database("some events of the batch were handled before".into())),
             };
         }
-        // A replayed job is a new message, whose header names the first one. In other messages, the header is the user's.
-        let is_replay = ["dlq:", "repair:"].iter().any(|prefix| key.transaction_id.starts_with(prefix));
-        let original = headers.get("x-causation-id").filter(|_| is_replay).and_then(|id| id.as_str()?.parse().ok());
-        let message_id = original.unwrap_or(key.message_id);
+        let message_id = key.first_id(headers);
         let statement = Statement::FirstTime { consumer: job_type.clone(), group: group.clone(), message_id };
         Ok(connection.run(statement).await? == "true")
     }
@@ -248,6 +256,17 @@ impl Context {
             Some(database) => database.0.note(&self.0.key, &self.0.group, note).await,
             None => Ok(()),
         }
+    }
+
+    /// The broker accepts a progress only while the job is leased.
+    pub(crate) async fn send_last_progress(&self) {
+        if let Some(sender) = self.0.progress.get() {
+            Box::pin(sender.flush()).await;
+        }
+    }
+
+    pub(crate) fn message(&self) -> &MessageKey {
+        &self.0.key
     }
 
     pub(crate) fn delivery(&self) -> &Progress {

@@ -219,10 +219,7 @@ pub async fn enqueue_many<J: Job + Sync>(
         hooks::call_before_enqueue(J::NAME, &push.queue, &mut push.headers)?;
     }
     #[cfg(feature = "opentelemetry")]
-    let spans: Vec<_> = pushes
-        .iter_mut()
-        .map(|push| crate::trace_context::begin_enqueue(J::NAME, &push.queue, &mut push.headers))
-        .collect();
+    let spans: Vec<_> = pushes.iter_mut().map(|push| crate::trace_context::begin_enqueue(J::NAME, push)).collect();
     let ids = connection.run(Statement::PushMany(pushes)).await;
     let ids: Result<Vec<_>, _> = ids.and_then(|ids| ids.split_whitespace().map(parse_id).collect());
     #[cfg(feature = "opentelemetry")]
@@ -242,7 +239,7 @@ pub(crate) async fn submit(
 ) -> Result<Uuid, Error> {
     hooks::call_before_enqueue(job_type, &push.queue, &mut push.headers)?;
     #[cfg(feature = "opentelemetry")]
-    let span = crate::trace_context::begin_enqueue(job_type, &push.queue, &mut push.headers);
+    let span = crate::trace_context::begin_enqueue(job_type, &mut push);
     let result = store(connection, job_type, statement(push)).await;
     #[cfg(feature = "opentelemetry")]
     crate::trace_context::end_enqueue(&span, result.as_ref());

@@ -5,9 +5,12 @@ use crate::enqueue::{Options, push, submit};
 use crate::error::Error;
 use crate::flow_counts::FlowCounts;
 use crate::job::Job;
-use crate::result::time;
-use crate::statement::{Connection, Push, Statement};
+use crate::result::{JobResult, time};
+use crate::statement::{Connection, Members, Push, Statement};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 use uuid::Uuid;
 
@@ -70,6 +73,38 @@ pub async fn flow_state(mut connection: impl Connection, flow: Uuid) -> Result<O
     serde_json::from_str(&connection.run(Statement::FlowState { flow }).await?).map_err(broken)
 }
 
+/// Returns the id of each member and what has become of it, in the order in which they were added. In the last job, pass
+/// [`Context::job_id`](crate::Context::job_id). For members with several types of results, let `T` be `serde_json::Value`.
+///
+/// # Errors
+/// Returns an error if the flow is unknown or lacks [`FlowOptions::keep_members`], or if the database refuses the statement.
+pub async fn flow_members<T: DeserializeOwned>(
+    mut connection: impl Connection,
+    flow: Uuid,
+) -> Result<Vec<(Uuid, JobResult<T>)>, Error> {
+    let json = connection.run(Statement::FlowMembers { flow }).await?;
+    let rows: Vec<(Uuid, &RawValue)> = serde_json::from_str(&json).map_err(broken)?;
+    rows.into_iter().map(|(id, row)| Ok((id, JobResult::parse(row.get())?))).collect()
+}
+
+/// What [`cancel_flow`] has done.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct CancelledFlow {
+    /// The number of cancelled jobs.
+    pub cancelled: u64,
+    /// The jobs that go on, by the reasons of `queen.cancel_flow`, such as `ordered`.
+    pub left: BTreeMap<String, u64>,
+}
+
+/// Cancels a flow's last job, its unfinished members, and the flows among them.
+///
+/// # Errors
+/// Returns an error if the flow is unknown, or if the database refuses the statement.
+pub async fn cancel_flow(mut connection: impl Connection, flow: Uuid) -> Result<CancelledFlow, Error> {
+    serde_json::from_str(&connection.run(Statement::CancelFlow { flow }).await?).map_err(broken)
+}
+
 /// Options of [`open_flow_with`].
 #[derive(Clone, Debug, Default)]
 #[must_use]
@@ -77,6 +112,7 @@ pub struct FlowOptions {
     name: Option<String>,
     group: Option<String>,
     last_job: Options,
+    members: Members,
 }
 
 impl FlowOptions {
@@ -88,6 +124,17 @@ impl FlowOptions {
     /// Waits only for this consumer group. By default, a member has ended when all groups that read it have settled it.
     pub fn group(self, name: impl Into<String>) -> Self {
         Self { group: Some(name.into()), ..self }
+    }
+
+    /// Keeps the members' outcomes and results for [`flow_members`], and waits for their replays.
+    pub fn keep_members(self) -> Self {
+        Self { members: self.members.max(Members::Kept), ..self }
+    }
+
+    /// Runs the last job only if all members are completed. While one is a dead letter, the flow waits for its replay. This keeps
+    /// the members, too.
+    pub fn stop_on_failure(self) -> Self {
+        Self { members: Members::Required, ..self }
     }
 
     /// Sets the options of the last job. [`Options::flow`] makes it a member of another flow. A time, a unique key and a
@@ -115,7 +162,7 @@ pub async fn open_flow_with<J: Job + Sync>(
     last_job: &J,
     options: FlowOptions,
 ) -> Result<Uuid, Error> {
-    let FlowOptions { name, group, last_job: options } = options;
+    let FlowOptions { name, group, last_job: options, members } = options;
     let last = push(last_job, options)?;
     if last.delay.or(last.deliver_at).is_some() || last.transaction_id.is_some() {
         let problem =
@@ -129,6 +176,7 @@ pub async fn open_flow_with<J: Job + Sync>(
         headers: Some(last.headers).filter(|headers| !headers.is_empty()),
         name: name.unwrap_or_else(|| J::NAME.to_owned()),
         parent: last.flow,
+        members,
         group,
     };
     submit(connection, J::NAME, last, open).await

@@ -26,6 +26,7 @@ mod log;
 mod memory;
 mod panic;
 mod policy;
+mod progress;
 mod publish;
 #[cfg(any(feature = "tokio-postgres", feature = "sqlx"))]
 mod push_item;
@@ -62,7 +63,10 @@ pub use deadpool_postgres::Pool;
 pub use enqueue::{Cancelled, Options, cancel, enqueue, enqueue_many, enqueue_with};
 pub use envelope::Envelope;
 pub use error::{BoxError, Error, JobError};
-pub use flow::{FlowOptions, FlowStage, FlowState, flow_state, open_flow, open_flow_with, seal_flow};
+pub use flow::{
+    CancelledFlow, FlowOptions, FlowStage, FlowState, cancel_flow, flow_members, flow_state, open_flow, open_flow_with,
+    seal_flow,
+};
 pub use flow_counts::FlowCounts;
 pub use handler::{Argument, Handler, State};
 pub use headers::Headers;
@@ -74,4 +78,6 @@ pub use publish::{PublishOptions, publish, publish_with};
 pub use result::{JobResult, KeepResult, ResultOf, ResultState};
 pub use signal::stop_signal;
 pub use statement::Connection;
+#[cfg(feature = "opentelemetry")]
+pub use trace_context::link_delayed_jobs;
 pub use worker::{DeadLetter, EventTypes, Stats, Subscriber, Worker, declare};

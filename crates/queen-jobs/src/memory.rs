@@ -322,7 +322,7 @@ impl MemoryBackend {
         let taken = queues.taken.values().map(|(_, job)| job);
         if let Some(original) = queues.waiting.iter().chain(taken).find(is_original) {
             let (id, status) = (original.id, has_other_type(original).then_some("duplicate_of_other_type"));
-            queues.add_member(job.flow, id);
+            queues.add_member(job.flow, &job.queue, id);
             return (id, status);
         }
         let is_replaced = |one: &Stored| {
@@ -334,6 +334,9 @@ impl MemoryBackend {
         let replaced = queues.waiting.iter().position(is_replaced).map(|index| queues.waiting.remove(index));
         let status = replaced.as_ref().is_some_and(has_other_type).then_some("replaced_other_type");
         let job = queues.enrol(job);
+        if let Some(replaced) = &replaced {
+            queues.record(replaced).replaced_by = Some(job.id);
+        }
         let id = job.id;
         queues.waiting.push(job);
         if let Some(replaced) = replaced {

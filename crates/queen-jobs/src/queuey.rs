@@ -23,14 +23,14 @@
 //! Of the [hooks](crate::hooks), only those before an enqueue apply.
 
 use crate::backend::{
-    DATABASE_RETRY_PAUSE, DEFAULT_LEASE as LEASE, Database, Delivered, MAX_WAIT, MessageKey, QueueSetup, Settling,
-    Take, WantedHandler, process_name,
+    DATABASE_RETRY_PAUSE, DEFAULT_LEASE as LEASE, Database, Delivered, MAX_WAIT, MessageKey, QueueSetup, Refusal,
+    Settling, Take, process_name,
 };
 use crate::enqueue::submit;
 use crate::envelope::{Envelope as Parsed, Origin};
 use crate::policy::{Death, Mode, Outcome, Settlement, settle};
 use crate::statement::{Connection, Push, Statement};
-use crate::unknown_jobs::UnknownJobs;
+use crate::unknown_jobs;
 use crate::worker::setup::warn_of_unchecked_queues;
 use async_trait::async_trait;
 use futures_util::stream;
@@ -56,7 +56,7 @@ pub struct QueenBackend {
     /// The modes of the queues that `declare` has set up.
     modes: Mutex<HashMap<String, Mode>>,
     is_closed: watch::Sender<bool>,
-    unknown_jobs: Arc<UnknownJobs>,
+    unknown_jobs_wait: Option<Duration>,
 }
 
 /// The leases of jobs that are not settled, by message id.
@@ -75,7 +75,7 @@ impl QueenBackend {
             producer,
             modes: Mutex::default(),
             is_closed: watch::channel(false).0,
-            unknown_jobs: Arc::default(),
+            unknown_jobs_wait: None,
         }
     }
 
@@ -83,7 +83,7 @@ impl QueenBackend {
     /// a dead letter, so it logs it and calls its hook each time.
     #[must_use]
     pub fn unknown_jobs_wait(self, wait: Duration) -> Self {
-        Self { unknown_jobs: Arc::new(UnknownJobs::waiting(wait)), ..self }
+        Self { unknown_jobs_wait: Some(wait), ..self }
     }
 }
 
@@ -152,7 +152,7 @@ impl Backend for QueenBackend {
             queue: queue.name.clone(),
             mode,
             places: Arc::new(Semaphore::new(prefetch)),
-            unknown_jobs: self.unknown_jobs.clone(),
+            unknown_jobs_wait: self.unknown_jobs_wait,
         };
         let mut is_closed = self.is_closed.subscribe();
         tokio::spawn(async move {
@@ -180,7 +180,7 @@ struct Consumer {
     mode: Mode,
     /// A permit for each job that may be taken and not settled.
     places: Arc<Semaphore>,
-    unknown_jobs: Arc<UnknownJobs>,
+    unknown_jobs_wait: Option<Duration>,
 }
 
 type Sender = mpsc::Sender<Result<Box<dyn Delivery>>>;
@@ -219,7 +219,7 @@ impl Consumer {
             for (held, envelope) in jobs {
                 match envelope {
                     Ok(envelope) => {
-                        let delivery = QueenDelivery { held, envelope, unknown_jobs: self.unknown_jobs.clone() };
+                        let delivery = QueenDelivery { held, envelope, unknown_jobs_wait: self.unknown_jobs_wait };
                         if sender.send(Ok(Box::new(delivery))).await.is_err() {
                             return;
                         }
@@ -247,7 +247,6 @@ impl Consumer {
             leases: self.leases.clone(),
             key: message.key.clone(),
             mode: self.mode,
-            taken_at_ms: message.now_ms,
             is_settled: false,
             _permit: permit,
         }
@@ -307,8 +306,7 @@ struct Held {
     leases: Leases,
     key: MessageKey,
     mode: Mode,
-    /// The time at the database.
-    taken_at_ms: u64,
+
     is_settled: bool,
     /// Dropping it lets the consumer take another job.
     _permit: Option<OwnedSemaphorePermit>,
@@ -345,7 +343,7 @@ impl Drop for Held {
 struct QueenDelivery {
     held: Held,
     envelope: Envelope,
-    unknown_jobs: Arc<UnknownJobs>,
+    unknown_jobs_wait: Option<Duration>,
 }
 
 impl QueenDelivery {
@@ -366,15 +364,19 @@ impl Delivery for QueenDelivery {
 
     async fn dead_letter(self: Box<Self>, reason: &str) -> Result<()> {
         let death = Death { job: self.envelope.job_type.clone(), ..Death::of_reason(reason) };
-        let Envelope { queue, job_type, enqueued_at_ms, .. } = &self.envelope;
-        let age = Duration::from_millis(self.held.taken_at_ms.saturating_sub(*enqueued_at_ms));
+        let (job_type, worker) = (&self.envelope.job_type, format!("{}/queuey", process_name()));
         let wait = match death.code {
-            "no_handler" => {
-                let worker = format!("{}/queuey", process_name());
-                let wanted = WantedHandler { queue, group: GROUP, job_type, worker: &worker };
-                self.unknown_jobs.without_handler(Some(&*self.held.database.0), &wanted, age).await
+            code @ ("no_handler" | "decode_error") => {
+                let job_type = (code == "no_handler").then_some(job_type.as_str());
+                let refusal = Refusal {
+                    message: &self.held.key,
+                    group: GROUP,
+                    job_type,
+                    worker: &worker,
+                    wait: self.unknown_jobs_wait,
+                };
+                unknown_jobs::refuse(Some(&*self.held.database.0), refusal).await
             }
-            "decode_error" => self.unknown_jobs.undecodable(age),
             _ => None,
         };
         if let Some(Settlement::LeftToOthers { after, reason }) = &wait {

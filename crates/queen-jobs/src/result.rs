@@ -86,7 +86,7 @@ pub(crate) fn time<'de, D: Deserializer<'de>>(json: D) -> Result<Option<SystemTi
 }
 
 impl<T: DeserializeOwned> JobResult<T> {
-    fn parse(json: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(json: &str) -> Result<Self, Error> {
         let mut job: Self = serde_json::from_str(json).map_err(broken)?;
         match job.result_text.take().map(|text| serde_json::from_str(&text)).transpose() {
             Ok(result) => job.value = result,

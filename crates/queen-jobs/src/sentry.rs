@@ -5,7 +5,7 @@
 
 use crate::context::Context;
 use crate::policy::Death;
-use sentry_core::protocol::{Context as EventContext, Event, Exception, Map};
+use sentry_core::protocol::{Context as EventContext, Event, Exception, Map, TraceContext};
 use sentry_core::{Hub, Level, SentryFutureExt};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,12 @@ pub fn report_dead_letters() {
 
 pub(crate) async fn isolate<F: Future>(worker: &Arc<Hub>, attempt: Pin<&mut F>) -> F::Output {
     match worker.client() {
-        Some(_) => attempt.bind_hub(Hub::new_from_top(worker)).await,
+        Some(_) => {
+            let hub = Hub::new_from_top(worker);
+            // With one trace id, Sentry would relate the errors of all jobs.
+            hub.configure_scope(|scope| scope.set_context("trace", TraceContext::default()));
+            attempt.bind_hub(hub).await
+        }
         None => attempt.await,
     }
 }
@@ -34,6 +39,7 @@ pub(crate) fn capture(job: &Context, death: &Death) {
     let details = [("id".into(), job.job_id().to_string().into()), ("attempt".into(), job.attempt().into())];
     sentry_core::capture_event(Event {
         level: Level::Error,
+        fingerprint: vec!["{{ default }}".into(), job.job_type().to_owned().into()].into(),
         transaction: Some(job.job_type().to_owned()),
         exception: vec![Exception { ty: death.code.to_owned(), value, ..Exception::default() }].into(),
         tags: Map::from([("queen.job".into(), job.job_type().into()), ("queen.queue".into(), job.queue().into())]),

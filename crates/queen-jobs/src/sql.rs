@@ -9,11 +9,10 @@ mod statement_text;
 mod take;
 
 use crate::backend::{
-    Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Settling, Take, Waited, WantedHandler,
-    broken,
+    Backend, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling, Take, Waited, broken,
 };
 use crate::error::Error;
-use crate::policy::Mode;
+use crate::policy::{MAX_PAUSE, Mode};
 use crate::statement::{Claimant, Connection, Statement};
 use acknowledgment::{Acknowledgment, acknowledgment, of_others, text};
 use futures_util::future::BoxFuture;
@@ -125,8 +124,12 @@ SELECT json_build_object('status', k.status, 'again_in', k.again_in)::text
  WHERE (SELECT set_config('lock_timeout', coalesce($1::json ->> 'lock_timeout', current_setting('lock_timeout')), true))
        IS NOT NULL";
 
-const HAS_HANDLER: &str = "\
-SELECT queen.has_handler($1::json ->> 'queue', $1::json ->> 'group', $1::json ->> 'job_type', $1::json ->> 'worker')::text";
+const REFUSE: &str = "\
+SELECT coalesce(queen.refuse_job(($1::json ->> 'lease')::uuid, $1::json ->> 'transaction_id', $1::json ->> 'worker',
+                                 $1::json ->> 'job_type', make_interval(secs => ($1::json ->> 'wait')::float8))::text, '')";
+
+const JOB_SETUP: &str =
+    "SELECT queen.job_setup($1::json ->> 'queue', $1::json ->> 'group', ($1::json ->> 'settings')::jsonb)::text";
 
 const HAS_WORK: &str = "SELECT queen.has_work($1::json ->> 'queue', $1::json ->> 'group')::text";
 
@@ -273,15 +276,34 @@ impl<D: Driver> Backend for D {
         })
     }
 
-    fn has_handler<'a>(&'a self, wanted: &'a WantedHandler<'a>) -> BoxFuture<'a, Result<bool, Error>> {
+    fn refuse<'a>(&'a self, refusal: &'a Refusal<'a>) -> BoxFuture<'a, Result<Option<Duration>, Error>> {
         Box::pin(async move {
-            let WantedHandler { queue, group, job_type, worker } = wanted;
-            let argument = json!({"queue": queue, "group": group, "job_type": text(job_type), "worker": worker});
-            match self.query(Line::Settling, HAS_HANDLER, &argument.to_string()).await {
+            let Refusal { message, job_type, worker, wait, .. } = *refusal;
+            let argument = json!({
+                "lease": message.lease, "transaction_id": message.transaction_id, "job_type": job_type.map(text),
+                "worker": worker, "wait": wait.map(|wait| wait.min(MAX_PAUSE).as_secs_f64()),
+            });
+            match self.query(Line::Settling, REFUSE, &argument.to_string()).await {
                 // No worker can have reported a name that the database cannot hold.
-                Err(error) if error.sqlstate().is_some_and(|state| state.starts_with("22")) => Ok(false),
-                rows => Ok(rows? == ["true"]),
+                Err(error) if job_type.is_some() && error.sqlstate().is_some_and(|state| state.starts_with("22")) => {
+                    self.refuse(&Refusal { job_type: None, ..*refusal }).await
+                }
+                rows => Ok(rows?.concat().parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())),
             }
+        })
+    }
+
+    fn read_setup<'a>(&'a self, setup: &'a QueueSetup<'a>) -> BoxFuture<'a, Result<(Mode, bool), Error>> {
+        Box::pin(async move {
+            let argument =
+                json!({"queue": setup.queue, "group": setup.group, "settings": setup.settings()}).to_string();
+            let found: serde_json::Value =
+                serde_json::from_str(&self.query(Line::Settling, JOB_SETUP, &argument).await?.concat())
+                    .map_err(broken)?;
+            let is_set =
+                |rate: Rate| found["rateLimit"] == rate.jobs && found["ratePeriodSeconds"] == rate.period.as_secs();
+            let mode = if found["mode"] == "parallel" { Mode::Parallel } else { Mode::Ordered };
+            Ok((mode, found["isDeclared"] == true && setup.rate.is_none_or(is_set)))
         })
     }
 

@@ -75,9 +75,18 @@ pub enum Statement {
         headers: Option<Headers>,
         name: String,
         parent: Option<Uuid>,
+        members: Members,
         group: Option<String>,
     },
     SealFlow {
+        flow: Uuid,
+    },
+    /// The result is a JSON array with the id and the [`JobResult`](crate::JobResult) of each member.
+    FlowMembers {
+        flow: Uuid,
+    },
+    /// The result is the JSON of a [`CancelledFlow`](crate::CancelledFlow).
+    CancelFlow {
         flow: Uuid,
     },
     /// The result is the JSON of a [`FlowState`](crate::FlowState), or `null`.
@@ -100,6 +109,17 @@ pub enum Statement {
         sql: String,
         argument: String,
     },
+}
+
+/// What a flow does with its members. Each value includes those before it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum Members {
+    #[default]
+    Counted,
+    Kept,
+    /// The last job needs all of them completed.
+    Required,
 }
 
 /// A job with the options of `queen.push_items`. Times are seconds.

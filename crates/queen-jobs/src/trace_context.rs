@@ -6,17 +6,31 @@ use crate::envelope::Envelope;
 use crate::error::Error;
 use crate::headers::Headers;
 use crate::policy::Settlement;
+use crate::statement::Push;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, Status, TraceContextExt, TraceFlags, TraceId, TraceState};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use uuid::Uuid;
 
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";
+const NEW_TRACE: &str = "x-new-trace";
+
+static LINKS_DELAYED_JOBS: AtomicBool = AtomicBool::new(false);
+
+/// Lets each job that this process enqueues for later begin a new trace, which links to its producer (feature `opentelemetry`).
+pub fn link_delayed_jobs() {
+    LINKS_DELAYED_JOBS.store(true, Relaxed);
+}
 
 /// Begins the span of an enqueue, and adds it to the headers of the job, unless the caller has set `traceparent`.
-pub(crate) fn begin_enqueue(job_type: &str, queue: &str, headers: &mut Headers) -> Span {
+pub(crate) fn begin_enqueue(job_type: &str, push: &mut Push) -> Span {
+    let Push { queue, headers, delay, deliver_at, .. } = push;
+    if LINKS_DELAYED_JOBS.load(Relaxed) && delay.or(*deliver_at).is_some_and(|time| time > 0.0) {
+        headers.entry(NEW_TRACE.to_owned()).or_insert(true.into());
+    }
     let span = info_span!("enqueue", otel.name = format!("create {queue}"), otel.kind = "producer");
     let own = span.context().span().span_context().clone();
     if !own.is_valid() {
@@ -41,7 +55,8 @@ pub(crate) fn end_enqueue(span: &Span, result: Result<&Uuid, &Error>) {
 /// retried tomorrow does not extend the trace of today's request.
 pub(crate) fn begin_attempt(span: &Span, job: &Envelope, group: &str, headers: Option<&Headers>) {
     let producer = headers.and_then(parse);
-    let parent = producer.clone().filter(|_| job.attempt == 1 && job.deferrals == 0);
+    let is_new = headers.and_then(|headers| headers.get(NEW_TRACE)).is_some_and(|value| *value == true);
+    let parent = producer.clone().filter(|_| !is_new && job.attempt == 1 && job.deferrals == 0);
     // Fails if the program does not record traces.
     if span.set_parent(parent.map_or_else(Context::new, |one| Context::new().with_remote_span_context(one))).is_err() {
         return;

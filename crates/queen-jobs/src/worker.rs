@@ -28,7 +28,7 @@ use crate::job::{Job, Retry};
 use crate::log::Warned;
 use crate::policy::MAX_PAUSE;
 use crate::result::KeepResult;
-use crate::unknown_jobs::UnknownJobs;
+
 use attempt::Shared;
 use futures_util::future::BoxFuture;
 pub use report::Stats;
@@ -83,7 +83,7 @@ pub struct Worker {
     group: String,
     lease: Duration,
     grace: Duration,
-    unknown_jobs: UnknownJobs,
+    unknown_jobs_wait: Option<Duration>,
     stops_when_empty: bool,
     health_file: Option<PathBuf>,
     dead_letter_copies: DeadLetterCopies,
@@ -182,7 +182,7 @@ impl Worker {
             group: "__QUEUE_MODE__".to_owned(),
             lease: DEFAULT_LEASE,
             grace: Duration::from_secs(30),
-            unknown_jobs: UnknownJobs::default(),
+            unknown_jobs_wait: None,
             stops_when_empty: false,
             health_file: None,
             dead_letter_copies: DeadLetterCopies::Unchanged,
@@ -335,13 +335,13 @@ impl Worker {
         Self { grace, ..self }
     }
 
-    /// Lets jobs that this worker cannot run wait until they are this old, instead of turning them into dead letters at
+    /// Lets jobs that this worker cannot run wait so long from their first delivery, instead of turning them into dead letters at
     /// once: jobs of unknown types, and those whose payload does not fit. Choose more than a deployment takes.
     ///
     /// A job of an unknown type also waits, at any age, while another worker of the group can run it. That is so even
     /// without this option, but not if `wait` is zero.
     pub fn unknown_jobs_wait(self, wait: Duration) -> Self {
-        Self { unknown_jobs: UnknownJobs::waiting(wait), ..self }
+        Self { unknown_jobs_wait: Some(wait), ..self }
     }
 
     /// Also stops the worker when its queues are empty: no job waits, runs in any worker of the group, or is to be tried

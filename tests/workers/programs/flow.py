@@ -10,7 +10,7 @@ from pathlib import Path
 from uuid import UUID
 
 import psycopg
-from queen_jobs import Deferred, Fatal, Retry, Worker, current_job, job, job_result
+from queen_jobs import Deferred, Fatal, Retry, Worker, current_job, flow_members, job, job_result, seal_flow
 
 SETTINGS = json.loads(os.environ["WORKER_SETTINGS"])
 FOLDER = Path(SETTINGS["folder"])
@@ -63,6 +63,49 @@ def report() -> dict[str, int]:
     return dataclasses.asdict(current_job().flow_counts)
 
 
+def die_once(name: str) -> None:
+    if not (FOLDER / name).exists():
+        (FOLDER / name).touch()
+        raise Fatal(name)
+
+
+@job("steps", keep_result=True)
+def square(n: int) -> int:
+    if n == 2:
+        die_once("square")
+    return n * n
+
+
+@job("steps", keep_result=True)
+def total() -> int:
+    die_once("total")
+    return sum(member.value for member in flow_members(connected(), current_job().job_id))
+
+
+@job("steps", keep_result=True)
+def step(name: str) -> str:
+    die_once(name)
+    before = flow_members(connected(), current_job().job_id) if current_job().flow_counts else []
+    return " ".join([*(member.value for member in before), name])
+
+
+@job("steps", keep_result=True)
+def begin(is_chain: bool) -> str:
+    connection = connected()
+    with connection.transaction():
+        if is_chain:
+            then = step.with_flow_options(stop_on_failure=True)
+            flow = then.open_flow(connection, "mail")
+            ship = then.with_options(flow=flow).open_flow(connection, "ship")
+            step.with_options(flow=ship).enqueue(connection, "charge")
+            seal_flow(connection, ship)
+        else:
+            flow = total.with_flow_options(stop_on_failure=True).open_flow(connection)
+            square.with_options(flow=flow).enqueue_many(connection, [{"n": n} for n in (1, 2, 3)])
+        seal_flow(connection, flow)
+    return str(flow)
+
+
 if __name__ == "__main__":
     logging.basicConfig(level=logging.WARNING)
-    Worker(member, ask, report, lease=SETTINGS["lease"]).run(SETTINGS["database"])
+    Worker(member, ask, report, square, total, step, begin, lease=SETTINGS["lease"]).run(SETTINGS["database"])

@@ -1,7 +1,8 @@
 //! The worker in Rust for "A flow" in `../README.md`.
 
 use queen_jobs::{
-    Context, FlowCounts, Job, JobError, KeepResult, Options, Pool, ResultOf, ResultState, Retry, State, Worker,
+    Context, FlowCounts, FlowOptions, Job, JobError, KeepResult, Options, Pool, ResultOf, ResultState, Retry, State,
+    Worker, flow_members, open_flow_with, seal_flow,
 };
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -38,6 +39,24 @@ struct Answer {
 #[derive(Serialize, Deserialize)]
 struct Report {}
 
+#[derive(Serialize, Deserialize)]
+struct Square {
+    n: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Total {}
+
+#[derive(Serialize, Deserialize)]
+struct Step {
+    name: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Begin {
+    is_chain: bool,
+}
+
 macro_rules! job {
     ($job:ident, $name:literal, $queue:literal, $output:ty) => {
         impl Job for $job {
@@ -57,6 +76,10 @@ macro_rules! job {
 
 job!(Member, "member", "members.rust", u32);
 job!(Answer, "answer", "answers.rust", (String, u32));
+job!(Square, "square", "steps", u32);
+job!(Total, "total", "steps", u32);
+job!(Step, "step", "steps", String);
+job!(Begin, "begin", "steps", Uuid);
 job!(Report, "report", "reports", Option<FlowCounts>);
 
 async fn member(
@@ -97,6 +120,53 @@ async fn member(
     Ok(n)
 }
 
+fn die_once(name: &str) -> Result<(), JobError> {
+    std::fs::File::create_new(SETTINGS.folder.join(name)).map_or(Ok(()), |_| Err(JobError::fatal(name.to_owned())))
+}
+
+async fn square(Square { n }: Square) -> Result<u32, JobError> {
+    if n == 2 {
+        die_once("square")?;
+    }
+    Ok(n * n)
+}
+
+async fn total(_: Total, State(pool): State<Pool>, context: Context) -> Result<u32, JobError> {
+    die_once("total")?;
+    Ok(flow_members::<u32>(&pool, context.job_id()).await?.iter().filter_map(|(_, member)| member.value).sum())
+}
+
+async fn step(Step { name }: Step, State(pool): State<Pool>, context: Context) -> Result<String, JobError> {
+    die_once(&name)?;
+    let before = if context.flow_counts().is_some() {
+        flow_members::<String>(&pool, context.job_id()).await?
+    } else {
+        Vec::new()
+    };
+    Ok(Vec::from_iter(before.into_iter().filter_map(|(_, member)| member.value).chain([name])).join(" "))
+}
+
+async fn begin(Begin { is_chain }: Begin, State(pool): State<Pool>) -> Result<Uuid, JobError> {
+    let (then, step) = (FlowOptions::default().stop_on_failure(), |name: &str| Step { name: name.to_owned() });
+    let (flow, within) = (
+        if is_chain {
+            open_flow_with(&pool, &step("mail"), then.clone()).await?
+        } else {
+            open_flow_with(&pool, &Total {}, then.clone()).await?
+        },
+        |flow: Uuid| Options::default().flow(flow),
+    );
+    if is_chain {
+        let ship = open_flow_with(&pool, &step("ship"), then.last_job(within(flow))).await?;
+        queen_jobs::enqueue_with(&pool, &step("charge"), within(ship)).await?;
+        seal_flow(&pool, ship).await?;
+    } else {
+        queen_jobs::enqueue_many(&pool, &[1, 2, 3].map(|n| Square { n }), within(flow)).await?;
+    }
+    seal_flow(&pool, flow).await?;
+    Ok(flow)
+}
+
 #[tokio::main(flavor = "current_thread")]
 pub async fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
@@ -104,6 +174,10 @@ pub async fn main() {
     let worker = Worker::new()
         .state(pool.clone())
         .handle_with_result(member)
+        .handle_with_result(square)
+        .handle_with_result(total)
+        .handle_with_result(step)
+        .handle_with_result(begin)
         .handle_with_result(async |Answer { n }| Ok(("rust €".to_owned(), n)))
         .handle_with_result(async |_: Report, context: Context| Ok(context.flow_counts()))
         .lease(Duration::from_secs(SETTINGS.lease));

@@ -54,6 +54,11 @@ async def act(action: str, id: str) -> None:
             report(f"trace:{get_current_span().get_span_context().trace_id:032x}", id)
         case ["fail"]:
             raise KeyError("no rate for €")
+        case ["leak"]:
+            raise ValueError("postgres://u:hunter2secret@db/x")
+        case ["again"]:
+            async with await psycopg.AsyncConnection.connect(SETTINGS["database"]) as connection:
+                await task.with_options(after=PAUSE).enqueue(connection, id, ["done"])
         case ["garble"]:
             raise ValueError("\0\ud800" + "é" * 1_000_000)
         case ["fatal"]:
@@ -105,10 +110,13 @@ if __name__ == "__main__":
     names = ("lease", "grace", "concurrency", "group", "queues", "ordered")
     names += ("unknown_jobs_wait", "until_empty", "health_file", "timeout")
     if SETTINGS.get("trace"):
-        from opentelemetry.sdk.trace import TracerProvider
-        from queen_jobs.opentelemetry import instrument
+        from telemetry import write_spans
 
-        instrument(TracerProvider())
+        write_spans(FOLDER / "spans")
+    if SETTINGS.get("sentry"):
+        from telemetry import write_reports
+
+        write_reports(FOLDER / "reports")
     options = {name: SETTINGS[name] for name in names if name in SETTINGS}
     if "keep_finished" in SETTINGS:
         options["keep_finished"] = timedelta(seconds=SETTINGS["keep_finished"])

@@ -1,5 +1,6 @@
 //! The worker in Rust. `../README.md` describes its settings, jobs and events.
 
+use crate::rust_telemetry::Lines;
 use opentelemetry::trace::{TraceContextExt, TracerProvider};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use queen_jobs::{Context, Job, JobError, Pool, Retry, State, Worker};
@@ -38,6 +39,8 @@ struct Settings {
     timeout: Option<f64>,
     #[serde(default)]
     trace: bool,
+    #[serde(default)]
+    sentry: bool,
     #[serde(default)]
     enqueue: Vec<String>,
 }
@@ -105,6 +108,11 @@ impl Run {
             }
             ("first_time", _) => self.report(if self.context.first_time(pool).await? { "first" } else { "repeated" }),
             ("fail", _) => Err(std::io::Error::other("no rate for €"))?,
+            ("leak", _) => Err(std::io::Error::other("postgres://u:hunter2secret@db/x"))?,
+            ("again", _) => {
+                let again = Task(Script { id: self.id.clone(), runs: vec!["done".to_owned()] });
+                queen_jobs::enqueue_with(pool, &again, queen_jobs::Options::default().after(PAUSE)).await?;
+            }
             ("garble", _) => Err(std::io::Error::other(format!("\0{}", "é".repeat(1_000_000))))?,
             ("fatal", _) => return Err(JobError::fatal("no such mailbox")),
             ("defer", _) => return Err(JobError::deferred(PAUSE, "not yet")),
@@ -198,7 +206,13 @@ async fn serve() -> Result<(), queen_jobs::Error> {
 }
 
 pub fn main() -> ! {
-    let provider = SETTINGS.trace.then(|| SdkTracerProvider::builder().build());
+    let provider = SETTINGS
+        .trace
+        .then(|| SdkTracerProvider::builder().with_simple_exporter(Lines(SETTINGS.folder.join("spans"))).build());
+    queen_jobs::link_delayed_jobs();
+    if SETTINGS.sentry {
+        Lines(SETTINGS.folder.join("reports")).take_reports();
+    }
     let traces =
         provider.as_ref().map(|provider| tracing_opentelemetry::layer().with_tracer(provider.tracer("worker")));
     tracing_subscriber::fmt().with_writer(std::io::stderr).finish().with(traces).init();

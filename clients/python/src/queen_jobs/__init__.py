@@ -4,8 +4,8 @@ from . import hooks
 from .context import Context, LeaseLostError, current_job
 from .enqueue import cancel, job_state
 from .events import publish
-from .flow import flow_state, seal_flow
-from .flow_counts import FlowCounts, FlowState
+from .flow import cancel_flow, flow_members, flow_state, seal_flow
+from .flow_counts import CancelledFlow, FlowCounts, FlowState
 from .job import Job, job
 from .places import StuckError
 from .policy import Deferred, Fatal, JobError, Retry
@@ -14,6 +14,7 @@ from .subscriber import Subscriber
 from .worker import Worker
 
 __all__ = [
+    "CancelledFlow",
     "Context",
     "Deferred",
     "Fatal",
@@ -29,7 +30,9 @@ __all__ = [
     "Subscriber",
     "Worker",
     "cancel",
+    "cancel_flow",
     "current_job",
+    "flow_members",
     "flow_state",
     "hooks",
     "job",

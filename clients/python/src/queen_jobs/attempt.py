@@ -1,6 +1,7 @@
 """Runs one attempt of a job, and decides what becomes of the job."""
 
 import asyncio
+import decimal
 import inspect
 import logging
 import signal
@@ -20,6 +21,7 @@ from .kept_value import KeptResult, call_into
 from .leases import Held
 from .log import printable, warn_once
 from .policy import COMPLETED_BY_FUNCTION, DONE, GIVEN_BACK, Fatal, Retry, Settlement, is_expected, settle
+from .stacks import of_task
 from .unknown import UnknownJobs
 from .worker_settings import WorkerSettings
 
@@ -55,12 +57,15 @@ class Attempts:
 
     async def run(self, held: Held) -> Settlement | None:
         """Run one attempt, and return its result, or `None` if it was interrupted."""
+        # A task copies the variables, but not the objects in them.
+        decimal.setcontext(decimal.getcontext().copy())
         # Sentry keeps the user, the tags and the breadcrumbs in a scope that all jobs would share.
         isolation_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", None)
         if isolation_scope is None:
             return await self._run(held)
         with isolation_scope() as scope:
             scope.clear_breadcrumbs()
+            scope.set_new_propagation_context()
             return await self._run(held)
 
     async def _run(self, held: Held) -> Settlement | None:
@@ -110,7 +115,7 @@ class Attempts:
                 job.arguments(context.payload, convert=True) if worker.convert else job.arguments(context.payload)
             )
         except ValueError as error:
-            return self._unknown.with_other_arguments(context, str(error))
+            return await self._unknown.with_other_arguments(context, str(error))
         for name in job.dropped_arguments(context.payload):
             warn_once("the job `%s` runs without its argument `%s`, which its function does not have", job.name, name)
         current.set(context)
@@ -150,7 +155,7 @@ class Attempts:
 
     def _abandon(self, held: Held, job: Job[..., Any], limit: float) -> None:
         """Fail the attempt of an async function that its time limit has not ended. It keeps its place."""
-        context, error = held.context, TimeLimitError(limit)
+        context, error = held.context, TimeLimitError(limit).with_traceback(of_task(held.task))
         self._host.note_overdue(held)
         if context.is_completed or held.is_interrupted:
             return

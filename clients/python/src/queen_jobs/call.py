@@ -2,12 +2,14 @@
 
 import asyncio
 import inspect
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack, suppress
 from contextvars import copy_context
 from typing import Any, TypeAlias
 
 from .policy import JobError, causes
+from .stacks import of_thread
 from .threads import job_threads
 
 Around: TypeAlias = Callable[[], AbstractContextManager[object] | AbstractAsyncContextManager[object]]
@@ -27,6 +29,7 @@ class Caller:
     """Calls the functions of one attempt, one after the other."""
 
     _threads = 0
+    _thread_id: int | None = None
     on_thread_end: Callable[[], None] | None = None
 
     @property
@@ -50,9 +53,13 @@ class Caller:
                 async with timeout:
                     return await self.call(function, is_async=is_async, around=around, hooks=hooks)
             except BaseException as error:
-                if timeout.expired():
+                if not timeout.expired():
+                    raise
+                cancellation = error.__cause__ or error.__context__
+                if not isinstance(error, TimeoutError) or not isinstance(cancellation, asyncio.CancelledError):
                     raise TimeLimitError(limit) from error
-                raise
+                place = of_thread(self._thread_id) if self.has_thread else cancellation.__traceback__
+                raise TimeLimitError(limit).with_traceback(place) from None
         if is_async and (around or hooks):
             async with AsyncExitStack() as stack:
                 for make in [*hooks, around] if around else hooks:
@@ -97,6 +104,7 @@ class Caller:
             return None
 
         def work() -> Callable[[], None]:
+            self._thread_id = threading.get_ident()
             try:
                 outcome.append(variables.run(run))
             except BaseException as error:
@@ -104,6 +112,7 @@ class Caller:
                 if around is None and _is_connection_error(error):
                     # Django keeps a connection in each thread, and would use the broken ones for all later jobs.
                     job_threads.replace()
+            self._thread_id = None
             return report
 
         def report() -> None:

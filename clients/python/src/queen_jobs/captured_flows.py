@@ -10,18 +10,21 @@ from .flow_counts import FlowCounts, FlowState
 
 
 class CapturedFlows:
-    """The flows of one block. `on_finish` has to enqueue the last job."""
+    """The flows of one block. `on_finish` has to enqueue the last job, and `on_failure` to cancel it."""
 
-    def __init__(self, on_finish: Callable[[FlowState], None]) -> None:
+    def __init__(self, on_finish: Callable[[FlowState], None], on_failure: Callable[[str, UUID], object]) -> None:
         self.states: dict[UUID, FlowState] = {}
-        self._on_finish = on_finish
+        self._on_finish, self._on_failure = on_finish, on_failure
+        self.keeping: set[UUID] = set()
+        self.stopping: set[UUID] = set()
+        self._members: defaultdict[UUID, list[tuple[str, UUID]]] = defaultdict(list)
         self._of_member: defaultdict[UUID, list[UUID]] = defaultdict(list)
 
     def open(self, flow_id: UUID, name: str, queue: str, parent_id: UUID | None) -> None:
         """Begin a flow without members."""
         if parent_id:
             self.check_unfinished(parent_id)
-            self.add_member(parent_id, flow_id)
+            self.add_member(parent_id, queue, flow_id)
         self.states[flow_id] = FlowState(
             id=flow_id,
             name=name,
@@ -40,10 +43,15 @@ class CapturedFlows:
         if self._get(flow_id).ended_at:
             raise ValueError(f"flow {flow_id} has finished, and takes no more members")
 
-    def add_member(self, flow_id: UUID, job_id: UUID) -> None:
+    def add_member(self, flow_id: UUID, queue: str, job_id: UUID) -> None:
         """Let a flow wait for a job."""
+        self._members[flow_id].append((queue, job_id))
         self._of_member[job_id].append(flow_id)
         self._count(flow_id, "total", unfinished=1)
+
+    def members(self, flow_id: UUID) -> list[tuple[str, UUID]]:
+        """Return the queue and the id of each member."""
+        return self._members[self._get(flow_id).id]
 
     def end_member(self, job_id: UUID, outcome: str) -> None:
         """Count a job in the flows that wait for it."""
@@ -73,6 +81,11 @@ class CapturedFlows:
         self._put(replace(flow, counts=counts, unfinished=flow.unfinished + unfinished))
 
     def _put(self, flow: FlowState) -> None:
+        if flow.state == "sealed" and flow.id in self.stopping and flow.counts.completed < flow.counts.total:
+            self.states[flow.id] = flow
+            if flow.counts.cancelled and not flow.unfinished:
+                self._on_failure(flow.queue, flow.id)
+            return
         if flow.sealed_at and not flow.unfinished:
             flow = replace(flow, ended_at=datetime.now(UTC))
             if flow.state == "sealed":

@@ -15,6 +15,7 @@ import psycopg
 
 from .job import Job
 from .places import StuckError
+from .process import obey_sigterm_as_init
 from .reload import is_supervised, supervise
 from .team import run_together, subscribers_among, workers_of
 from .worker import Worker
@@ -78,6 +79,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = vars(parser.parse_args(arguments))
     modules, reload, level = options.pop("modules"), options.pop("reload"), options.pop("log_level", None)
     database, declare = options.pop("database", None), options.pop("declare")
+    obey_sigterm_as_init()
     members = [member for name in modules for member in _members(parser, name)]
     jobs, queues = _find_jobs(parser, members)
     # After the imports, which may have read a file with the environment.
@@ -145,7 +147,7 @@ def add_shared_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--group", metavar="NAME", help="work for this consumer group")
     add("--ordered", action="store_true", help="run the jobs of a key one after the other")
-    wait = "let jobs that are unknown, or whose arguments do not fit, wait until they are this old"
+    wait = "let jobs that are unknown, or whose arguments do not fit, wait so long for other code"
     add("--unknown-jobs-wait", type=_seconds, metavar="SECONDS", help=wait)
     add(
         "--timeout",

@@ -259,7 +259,9 @@ def read_job(message: Message) -> Context:
     try:
         body = json.loads(message.body)
         job_type, payload = body["job_type"], body["payload"]
-        job_id = UUID(body["job_id"]) if body.get("job_id") else message.message_id
+        # The last job of a flow keeps the flow's id through replays.
+        own_id = _first_id(message) if message.headers and COUNTS_HEADER in message.headers else message.message_id
+        job_id = UUID(body["job_id"]) if body.get("job_id") else own_id
         if type(job_type) is not str or any(
             type(body.get(name)) not in (kind, NoneType) for name, kind in _OPTIONAL_MEMBERS.items()
         ):

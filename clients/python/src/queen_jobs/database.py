@@ -71,7 +71,11 @@ START_RATE = f"{_KEEP_RATE} WHERE {_LOCK_TIMEOUT}"
 
 KEEP_RATE = f"{_KEEP_RATE} WHERE {_SHORT_LOCK_TIMEOUT}"
 
-HAS_HANDLER = f"SELECT queen.has_handler(%(queue)s, %(group)s, %(job_type)s, %(worker)s) WHERE {_SHORT_LOCK_TIMEOUT}"
+REFUSE = f"""
+SELECT queen.refuse_job(%(lease_id)s, %(transaction_id)s, %(worker)s, %(job_type)s, make_interval(secs => %(wait)s))
+ WHERE {_SHORT_LOCK_TIMEOUT}"""
+
+JOB_SETUP = f"SELECT queen.job_setup(%(queue)s, %(group)s, %(settings)s::jsonb)::text WHERE {_LOCK_TIMEOUT}"
 
 HAS_WORK = f"SELECT bool_or(queen.has_work(q, %(group)s)) FROM unnest(%(queues)s::text[]) q WHERE {_LOCK_TIMEOUT}"
 

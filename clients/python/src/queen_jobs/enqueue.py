@@ -10,12 +10,13 @@ from typing import Any, Literal, Protocol, TypeAlias, TypedDict, TypeVar, overlo
 from uuid import UUID
 
 from . import hooks
-from .connections import AsyncConnection, Connection, driver_of
+from .connections import AsyncConnection, Connection, Driver, driver_of
 from .cron import Schedule
 from .encode import encode, encoder
 from .flow_counts import FlowState
 from .log import warn_once
 from .policy import seconds
+from .sending import tell_outcome
 
 logger = logging.getLogger("queen_jobs")
 
@@ -81,6 +82,8 @@ class Enqueueable(Protocol):
     skip_if_unfinished: bool
     flow_name: str | None
     flow_group: str | None
+    keeps_members: bool
+    stops_on_failure: bool
 
 
 class Recorder(Protocol):
@@ -109,6 +112,12 @@ class Recorder(Protocol):
 
     def flow_state(self, flow_id: UUID) -> FlowState | None:
         """Do what `queen.flow_state` does."""
+
+    def flow_members(self, flow_id: UUID) -> list[dict[str, Any]]:
+        """Return the rows of `queen.flow_members`."""
+
+    def cancel_flow(self, flow_id: UUID) -> int:
+        """Do what `queen.cancel_flow` does, and return the number of cancelled jobs."""
 
 
 recorders: list[Recorder] = []
@@ -243,7 +252,9 @@ def _push_arguments(job: Enqueueable) -> dict[str, Any]:
     return {name: value for name, value in {**arguments, "delaySeconds": delay}.items() if value is not None}
 
 
-def items(connection: object, job: Enqueueable, payloads: Sequence[Mapping[str, Any]]) -> str:
+def items(
+    connection: object, job: Enqueueable, payloads: Sequence[Mapping[str, Any]], announced: list[hooks.NewJob]
+) -> str:
     """Return the argument of `queen.push_items`, after the hooks have seen each job."""
     options, envelope, headers = job.options, _envelope(job), _headers(job)
     if deadline := options.get("deadline"):
@@ -253,7 +264,10 @@ def items(connection: object, job: Enqueueable, payloads: Sequence[Mapping[str, 
     shared = encode(_push_arguments(job))[:-1]
 
     def start_of_item() -> str:
-        new = hooks.NewJob(job.name, job.queue, dict(headers))
+        new = hooks.NewJob(
+            job.name, job.queue, dict(headers), is_delayed=bool(options.get("after") or options.get("at"))
+        )
+        announced.append(new)
         for hook in hooks.before:
             hook(new)
         return f'{shared},"headers":{encode_content(new.headers)}' if new.headers else shared
@@ -271,8 +285,17 @@ def push(
     convert: Callable[[list[UUID]], T],
 ) -> T | Awaitable[T]:
     """Enqueue a job once for each payload, with one statement, and return the converted ids."""
-    driver, options = driver_of(connection, f"{job.name}.{call}"), job.options
-    argument = items(connection, job, payloads)
+    driver = driver_of(connection, f"{job.name}.{call}")
+    return tell_outcome(
+        driver,
+        lambda announced: _send(driver, job, items(connection, job, payloads, announced), len(payloads), convert),
+    )
+
+
+def _send(
+    driver: Driver, job: Enqueueable, argument: str, count: int, convert: Callable[[list[UUID]], T]
+) -> T | Awaitable[T]:
+    options = job.options
     if recorders:
         recorder = recorders[-1]
         return driver.answer(lambda: convert(recorder.push(job, argument)))
@@ -288,7 +311,7 @@ def push(
             warn_of_other_type(job.name)
         return convert([UUID(job_id) for job_id in result[0]])
 
-    result = DETAILS if lacks_zone or is_unique or len(payloads) != 1 else ONE_ID
+    result = DETAILS if lacks_zone or is_unique or count != 1 else ONE_ID
     return driver.fetch(push_statement(result, argument), argument, read)
 
 

@@ -6,9 +6,10 @@ from typing import Any, TypedDict, Unpack, overload
 from uuid import UUID
 
 from . import hooks
-from .connections import AsyncConnection, Connection, driver_of
+from .connections import AsyncConnection, Connection, Driver, driver_of
 from .encode import encode, encode_event
 from .enqueue import ONE_ID, push_statement, recorders
+from .sending import tell_outcome
 
 
 class PublishOptions(TypedDict, total=False):
@@ -43,9 +44,16 @@ def publish(
     driver, payload = driver_of(connection, "queen_jobs.publish"), encode_event(event)
     if not payload.startswith("{"):
         raise TypeError("an event is a dict, a dataclass or a model; publish several one by one")
+    return tell_outcome(driver, lambda announced: _send(driver, queue, payload, options, announced))
+
+
+def _send(
+    driver: Driver, queue: str, payload: str, options: PublishOptions, announced: list[hooks.NewJob]
+) -> UUID | Awaitable[UUID]:
     headers = dict(options.get("headers") or {})
     if hooks.before:
         new = hooks.NewJob(str(json.loads(payload).get("type", "")), queue, headers)
+        announced.append(new)
         for hook in hooks.before:
             hook(new)
     names = {"partition": options.get("key"), "transactionId": options.get("transaction_id")}

@@ -41,6 +41,15 @@ class FlowState:
     ended_at: datetime | None
 
 
+@dataclass(frozen=True, kw_only=True)
+class CancelledFlow:
+    """What `cancel_flow` has done."""
+
+    cancelled: int
+    left: dict[str, int]
+    """The jobs that go on, by the reasons of `queen.cancel_flow`, such as `ordered`."""
+
+
 def read_counts(members: Any) -> FlowCounts:
     """Read the counts in a JSON object. Raise `KeyError`, `TypeError` or `ValueError` if it has none."""
     return FlowCounts(**{one.name: int(members[one.name]) for one in fields(FlowCounts)})

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from tempfile import TemporaryFile
 
 logger = logging.getLogger("queen_jobs")
 
@@ -14,22 +15,32 @@ PERIOD = 1.0
 
 
 class HealthFile:
-    """The file of one running worker. A blocked event loop ends the touches; an outage of the database does not."""
+    """The file of one running worker.
+
+    It appears when the worker has set up its queues. A blocked event loop ends the touches; a later outage does not.
+    """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)
-        self.is_stuck: Callable[[], bool] = bool
+        self.can_start_jobs: Callable[[], bool] = bool
         try:
-            self._path.touch()
+            # That of a killed process must not pass for this one's.
+            if self._path.is_file():
+                with suppress(OSError):
+                    self._path.unlink()
+            if not self._path.exists():
+                TemporaryFile(dir=self._path.parent).close()
         except OSError as error:
             raise ValueError(f"cannot write the health file {self._path}: {error.strerror}") from None
         self._has_warned = False
-        self._timer = asyncio.get_running_loop().call_later(PERIOD, self._touch)
+        self._timer = asyncio.get_running_loop().call_later(PERIOD, self.touch)
 
-    def _touch(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(PERIOD, self._touch)
+    def touch(self) -> None:
+        """Touch the file now and every second, if the worker can start jobs."""
+        self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(PERIOD, self.touch)
         try:
-            if not self.is_stuck():
+            if self.can_start_jobs():
                 self._path.touch()
         except OSError as error:
             if not self._has_warned:

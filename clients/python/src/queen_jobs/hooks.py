@@ -5,8 +5,9 @@ import inspect
 import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias, TypeVar
+from uuid import UUID
 
 from .context import Context
 
@@ -25,6 +26,10 @@ class NewJob:
     queue: str
     headers: dict[str, Any]
     """Change them to pass something to the job."""
+    is_delayed: bool = field(default=False, compare=False)
+    """Whether it has `after` or `at`."""
+    listeners: list[Callable[[UUID | BaseException], object]] = field(default_factory=list, compare=False, repr=False)
+    """Add a function that gets the job's id when its statement has ended, or the exception. It must not raise."""
 
 
 @dataclass(frozen=True)

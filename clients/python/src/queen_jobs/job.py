@@ -68,6 +68,7 @@ class Job(Generic[P, R]):
         """Whether `queen.job_result` shows the arguments and the traceback."""
         self.flow_name: str | None = None
         self.flow_group: str | None = None
+        self.keeps_members = self.stops_on_failure = False
         self.rates: dict[str, tuple[int, int]] = {}
         """By queue, because a copy of the job can have another one."""
         self.schedules: list[Schedule] = []
@@ -178,14 +179,26 @@ class Job(Generic[P, R]):
         payloads = [self._parameters.signature.bind(**call).arguments for call in calls]
         return push("enqueue_many", connection, self, payloads, lambda ids: ids)
 
-    def with_flow_options(self, *, name: str | None = None, group: str | None = None) -> "Job[P, R]":
+    def with_flow_options(
+        self,
+        *,
+        name: str | None = None,
+        group: str | None = None,
+        keep_members: bool | None = None,
+        stop_on_failure: bool | None = None,
+    ) -> "Job[P, R]":
         """Return the same job with options for `open_flow`.
 
         - `name`: what the console calls the flow. By default, it is the job's name.
         - `group`: wait only for this consumer group. By default, a member has ended when it has for all its groups.
+        - `keep_members`: keep the members' outcomes and results for `flow_members`, and wait for their replays.
+        - `stop_on_failure`: run this job only if all members are completed. While one is a dead letter, the flow waits
+          for its replay. This keeps the members, too.
         """
         changed = copy(self)
         changed.flow_name, changed.flow_group = name or self.flow_name, group or self.flow_group
+        changed.keeps_members = self.keeps_members if keep_members is None else bool(keep_members)
+        changed.stops_on_failure = self.stops_on_failure if stop_on_failure is None else bool(stop_on_failure)
         return changed
 
     @overload

@@ -5,6 +5,7 @@ import logging
 import math
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from uuid import UUID
 
@@ -17,6 +18,10 @@ from .policy import Settlement
 from .worker_connection import LOST_SHARD, WorkerConnection, explain
 
 logger = logging.getLogger("queen_jobs")
+
+
+CHECK_INTERVAL = 0.5
+"""How often a worker asks whether its jobs are cancelled, once they have run so long, in seconds."""
 
 
 @dataclass(eq=False)
@@ -104,9 +109,19 @@ class Leases:
             is_renewed = await self._try_to_renew(self._leased())
             pause = self.seconds / 3 if is_renewed else min(RETRY_PAUSE, self.seconds / 6)
 
+    async def watch_cancels(self) -> None:
+        """Interrupt the jobs that are cancelled, for ever."""
+        while True:
+            before = set(self.held.values())
+            await asyncio.sleep(CHECK_INTERVAL)
+            for part in by_queue(held for held in self._leased() if held in before and held.settlement is None):
+                # The renewals report failures. One for a second changes no lease that lasts longer.
+                with suppress(psycopg.Error):
+                    await self._renew_once(part, 1)
+
     async def _try_to_renew(self, asked: list[Held]) -> bool:
         try:
-            await self._renew_once(asked)
+            await self._renew_once(asked, self.seconds)
         except psycopg.Error as error:
             if isinstance(error, LOST_SHARD) and len(parts := by_queue(asked)) > 1:
                 return all([await self._try_to_renew(part) for part in parts])
@@ -114,15 +129,15 @@ class Leases:
             return False
         return True
 
-    async def _renew_once(self, asked: list[Held]) -> None:
+    async def _renew_once(self, asked: list[Held], seconds: int) -> None:
         if not asked:
             return
-        arguments = {"leases": list({held.message.lease_id for held in asked}), "lease": self.seconds}
+        arguments = {"leases": list({held.message.lease_id for held in asked}), "lease": seconds}
         rows = await self.connection.fetch(RENEW, arguments)
         leased = {(*lease, offset) for *lease, first, last in rows for offset in range(first, last + 1)}
         for held in asked:
             if (held.message.lease_id, held.message.partition_id, held.message.offset) in leased:
-                held.expires_at = self.connection.sent_at + self.seconds
+                held.expires_at = max(held.expires_at, self.connection.sent_at + seconds)
             elif self.has(held) and not held.context.is_completed:
                 held.is_cancelled = time.monotonic() < held.expires_at
                 self.drop(held, "its lease has ended, or it was cancelled")

@@ -195,6 +195,7 @@ class Loop:
                 self.keepers = [
                     tasks.create_task(keep()) for keep in (self.settler.run, self.leases.renew, self.leases.watch_clock)
                 ]
+                self.keepers.append(tasks.create_task(self.leases.watch_cancels()))
                 self.keepers.append(tasks.create_task(self.reporter.run()))
                 self.keepers.append(tasks.create_task(self.progress.run()))
                 self.keepers += [tasks.create_task(one.run(self.settling)) for one in kept]

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from uuid import UUID
 
 from opentelemetry import trace
 from opentelemetry.context import Context as TraceContext
@@ -9,26 +10,36 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import hooks
 from .context import Context
-from .policy import Deferred, causes
 from .presence import LIBRARY
+
+NEW_TRACE_HEADER = "x-new-trace"
 
 _propagator = TraceContextTextMapPropagator()
 _tracer: trace.Tracer = trace.NoOpTracer()
+_links_delayed_jobs = False
+_attempts: dict[int, trace.Span] = {}
+"""The open spans, by the `id` of their contexts."""
 
 
-def instrument(tracer_provider: trace.TracerProvider | None = None) -> None:
-    """Give each enqueue and each attempt a span. Call this in producers and in workers."""
-    global _tracer
+def instrument(tracer_provider: trace.TracerProvider | None = None, *, link_delayed_jobs: bool = False) -> None:
+    """Give each enqueue and each attempt a span. Call this in producers and in workers.
+
+    With `link_delayed_jobs`, a job that this process enqueues for later begins a new trace that links to its producer.
+    """
+    global _tracer, _links_delayed_jobs
+    _links_delayed_jobs = link_delayed_jobs
     _tracer = trace.get_tracer("queen_jobs", LIBRARY.split()[1], tracer_provider)
     uninstrument()
     hooks.before_enqueue(_create)
     hooks.around_attempt(_process)
+    hooks.after_attempt(_end_attempt)
 
 
 def uninstrument() -> None:
     """Undo `instrument`."""
     hooks.remove(_create)
     hooks.remove(_process)
+    hooks.remove(_end_attempt)
 
 
 def _attributes(operation: str, queue: str, name: str) -> dict[str, str | int]:
@@ -43,9 +54,26 @@ def _attributes(operation: str, queue: str, name: str) -> dict[str, str | int]:
 
 def _create(job: hooks.NewJob) -> None:
     attributes = _attributes("create", job.queue, job.name)
-    with _tracer.start_as_current_span(f"create {job.queue}", kind=trace.SpanKind.PRODUCER, attributes=attributes):
-        if "traceparent" not in job.headers:
-            _propagator.inject(job.headers)
+    span = _tracer.start_span(f"create {job.queue}", kind=trace.SpanKind.PRODUCER, attributes=attributes)
+    if "traceparent" not in job.headers:
+        _propagator.inject(job.headers, trace.set_span_in_context(span))
+    if job.is_delayed and _links_delayed_jobs:
+        job.headers.setdefault(NEW_TRACE_HEADER, True)
+
+    def end(outcome: UUID | BaseException) -> None:
+        if isinstance(outcome, BaseException):
+            _fail(span, outcome)
+        else:
+            span.set_attribute("messaging.message.id", str(outcome))
+        span.end()
+
+    job.listeners.append(end)
+
+
+def _fail(span: trace.Span, error: BaseException | None) -> None:
+    """Record only the type, because the text of an error can have a password."""
+    span.set_attribute("error.type", "_OTHER" if error is None else type(error).__qualname__)
+    span.set_status(trace.StatusCode.ERROR)
 
 
 @contextmanager
@@ -59,25 +87,21 @@ def _process(job: Context) -> Iterator[None]:
         "messaging.consumer.group.name": job.group,
         "queen.job.attempt": job.attempt,
     }
-    with _tracer.start_as_current_span(
+    # A job that runs tomorrow must not extend the trace of today's request.
+    continues = job.attempt == 1 and job.deferrals == 0 and job.headers.get(NEW_TRACE_HEADER) is not True
+    span = _attempts[id(job)] = _tracer.start_span(
         f"process {job.queue}",
-        # A job that runs again tomorrow must not extend the trace of today's request.
-        context=producer if job.attempt == 1 and job.deferrals == 0 else TraceContext(),
+        context=producer if continues else TraceContext(),
         kind=trace.SpanKind.CONSUMER,
         attributes=attributes,
         links=[trace.Link(created)] if created.is_valid else [],
-        record_exception=False,
-        set_status_on_exception=False,
-    ) as span:
-        try:
-            yield
-        except BaseException as error:
-            if not all(isinstance(cause, Deferred) for cause in causes(error)):
-                span.set_attribute("error.type", type(error).__qualname__)
-                span.set_status(trace.StatusCode.ERROR)
-                span.record_exception(error)
-            raise
-        finally:
-            if job.has_timed_out:
-                span.set_attribute("error.type", "TimeLimitError")
-                span.set_status(trace.StatusCode.ERROR)
+    )
+    with trace.use_span(span, record_exception=False, set_status_on_exception=False):
+        yield
+
+
+def _end_attempt(attempt: hooks.Attempt) -> None:
+    if span := _attempts.pop(id(attempt.job), None):
+        if attempt.outcome in ("retry", "dead"):
+            _fail(span, attempt.error)
+        span.end()

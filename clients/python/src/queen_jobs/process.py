@@ -25,10 +25,38 @@ BLOCKED_LOOP_TIME = 15.0
 """If the worker has not stopped so many seconds after `grace`, a function blocks its loop, and the process is ended.
 This is longer than all waits of a stopping worker."""
 
+ECHO_TIME = 1.0
+"""The same signal within so many seconds is no second one: a launcher such as uv passes on what its group got."""
+
 _earlier_handlers: dict[signal.Signals, Any] = {}
 """The handlers that a running worker has replaced."""
 
 _forking = threading.local()
+
+
+def obey_sigterm_as_init() -> None:
+    """Let SIGTERM end a container's first process before its worker runs. Without a handler, Linux drops the signal."""
+    if (
+        os.getpid() == 1
+        and threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+    ):
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
+
+class _Signals:
+    """Stops the worker at the first signal, and ends the process at the second one."""
+
+    def __init__(self, request_stop: Callable[[], None]) -> None:
+        self._request_stop, self._first = request_stop, 0
+        self.first_at: float | None = None
+
+    def count(self, number: int, _: object = None) -> None:
+        if self.first_at is None:
+            self._first, self.first_at = number, time.monotonic()
+            self._request_stop()
+        elif number != self._first or time.monotonic() > self.first_at + ECHO_TIME:
+            os._exit(128 + number)
 
 
 def run_until_signal(run_until: Callable[[Awaitable[object]], Coroutine[Any, Any, None]], grace: float) -> None:
@@ -97,15 +125,8 @@ def _stop_at_signal(request_stop: Callable[[], None], limit: float) -> Iterator[
     """Stop the worker at the first signal. End the process at the second one, or `limit` seconds after the first."""
     reader, writer = socket.socketpair()
     writer.setblocking(False)
-    handled: list[int] = []
-
-    def handle(number: int, _: object) -> None:
-        # Usually the thread is faster, but a job can take the wakeup socket from it, with `add_signal_handler`.
-        if handled:
-            os._exit(128 + number)
-        handled.append(number)
-        request_stop()
-
+    # Usually the thread is faster, but a job can take the wakeup socket from it, with `add_signal_handler`.
+    handle = _Signals(request_stop).count
     threading.Thread(target=_watch, args=[reader, request_stop, limit], name="queen-jobs-stop", daemon=True).start()
     with writer:
         earlier_socket = signal.set_wakeup_fd(writer.fileno())
@@ -122,9 +143,10 @@ def _stop_at_signal(request_stop: Callable[[], None], limit: float) -> Iterator[
 
 def _watch(reader: socket.socket, request_stop: Callable[[], None], limit: float) -> None:
     """Read the numbers of signals until a 0. Python would run a handler only when the main thread is not blocked."""
-    ends_at = None
+    signals = _Signals(request_stop)
     with reader:
         while True:
+            ends_at = None if signals.first_at is None else signals.first_at + limit
             reader.settimeout(None if ends_at is None else max(0.001, ends_at - time.monotonic()))
             try:
                 number = int.from_bytes(reader.recv(1))
@@ -135,10 +157,7 @@ def _watch(reader: socket.socket, request_stop: Callable[[], None], limit: float
                 return
             # The program may have replaced the worker's handler.
             if number in STOP_SIGNALS and getattr(signal.getsignal(number), "__module__", None) == __name__:
-                if ends_at is not None:
-                    os._exit(128 + number)
-                ends_at = time.monotonic() + limit
-                request_stop()
+                signals.count(number)
 
 
 @contextmanager

@@ -137,27 +137,34 @@ class Reader:
         return min(max(MIN_POLL_PAUSE, waited / 10), MAX_POLL_PAUSE, limit - waited)
 
     def _read(self, row: Mapping[str, Any]) -> JobResult[Any]:
-        value, text, problem = None, row.get("result_text"), row.get("result_error")
-        if text is not None:
-            try:
-                value = self._convert(json.loads(text))
-            except (RecursionError, ValueError) as error:
-                problem = str(error)
-        return JobResult(
-            id=self._id,
-            state=row["state"],
-            outcome=row.get("outcome"),
-            progress=row.get("progress"),
-            error=row.get("error"),
-            result_error=problem,
-            attempts=row.get("attempts"),
-            enqueued_at=read_time(row.get("enqueued_at")),
-            started_at=read_time(row.get("started_at")),
-            ended_at=read_time(row.get("ended_at")),
-            ended_by=row.get("ended_by"),
-            has_value=text is not None and problem is None,
-            _value=value,
-        )
+        return read_result(self._id, row, self._convert)
+
+
+def read_result(
+    job_id: UUID, row: Mapping[str, Any], convert: Callable[[Any], object] = lambda value: value
+) -> JobResult[Any]:
+    """Read a row of `queen.job_result` or `queen.flow_members`."""
+    value, text, problem = None, row.get("result_text"), row.get("result_error")
+    if text is not None:
+        try:
+            value = convert(json.loads(text))
+        except (RecursionError, ValueError) as error:
+            problem = str(error)
+    return JobResult(
+        id=job_id,
+        state=row["state"],
+        outcome=row.get("outcome"),
+        progress=row.get("progress"),
+        error=row.get("error"),
+        result_error=problem,
+        attempts=row.get("attempts"),
+        enqueued_at=read_time(row.get("enqueued_at")),
+        started_at=read_time(row.get("started_at")),
+        ended_at=read_time(row.get("ended_at")),
+        ended_by=row.get("ended_by"),
+        has_value=text is not None and problem is None,
+        _value=value,
+    )
 
 
 @overload

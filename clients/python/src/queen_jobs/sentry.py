@@ -6,6 +6,7 @@ from functools import cache
 from typing import Any
 
 import sentry_sdk
+from sentry_sdk.integrations.logging import ignore_logger
 
 from . import hooks
 from .context import Context
@@ -36,6 +37,9 @@ def _add_processor() -> None:
 
 
 def _name(job: Context) -> None:
+    # Django logs each failed attempt as an error.
+    ignore_logger("django.tasks")
+    ignore_logger("django_tasks")
     sentry_sdk.set_tag("queen.job", job.job_type)
     sentry_sdk.set_tag("queen.queue", job.queue)
     sentry_sdk.set_context("queen", {"id": str(job.job_id), "attempt": job.attempt})
@@ -51,7 +55,8 @@ def _report(attempt: hooks.Attempt) -> None:
     if attempt.outcome != "dead":
         return
     _name(attempt.job)
+    fingerprint = ["{{ default }}", attempt.job.job_type or ""]
     if attempt.error is None:
-        sentry_sdk.capture_message(attempt.reason or "dead letter", "error")
+        sentry_sdk.capture_message(attempt.reason or "dead letter", "error", fingerprint=fingerprint)
     else:
-        sentry_sdk.capture_exception(attempt.error)
+        sentry_sdk.capture_exception(attempt.error, fingerprint=fingerprint)

@@ -39,7 +39,7 @@ async def _run_until(workers: Sequence[Worker], database: str, stop: Awaitable[o
     # A healthy worker must not keep the file fresh for a stuck one.
     files = [HealthFile(path) for path in {worker.health_file for worker in workers} if path is not None]
     for file in files:
-        file.is_stuck = lambda: any(worker.is_stuck() for worker in workers)
+        file.can_start_jobs = lambda: all(worker.can_start_jobs() for worker in workers)
     for worker in workers:
         worker.health_file = None
     tasks = [asyncio.create_task(worker.run_until(database, stopping.wait())) for worker in workers]

@@ -79,7 +79,8 @@ class Jobs(list[CapturedJob]):
         self._transaction_ids: dict[tuple[str, ...], UUID] = {}
         self._results: dict[tuple[str, UUID], dict[str, Any]] = {}
         """The columns of `queen.job_result`."""
-        self._flows = CapturedFlows(self._enqueue_last_job)
+        self._flows = CapturedFlows(self._enqueue_last_job, self.cancel)
+        self._replaced_by: dict[UUID, UUID] = {}
         self._last_jobs: dict[tuple[str, UUID], CapturedJob] = {}
         """They enter the list when their flows finish."""
 
@@ -185,12 +186,13 @@ class Jobs(list[CapturedJob]):
         replaced = [other for other in self if other._unique == timer] if call.get("timerKey") else []
         job_id = self._store(job, call)
         if flow_id:
-            self._flows.add_member(flow_id, job_id)
+            self._flows.add_member(flow_id, call["queue"], job_id)
             # A duplicate shares the outcome of its original.
             if outcome := self._results[call["queue"], job_id].get("outcome"):
                 self._flows.end_member(job_id, outcome)
         for other in replaced:
             self._end(other, "cancelled")
+            self._replaced_by[other.id] = job_id
         return job_id
 
     def _store(self, job: Job[..., Any], call: dict[str, Any]) -> UUID:
@@ -258,6 +260,7 @@ class Jobs(list[CapturedJob]):
 
     def state(self, queue: str, job_id: UUID) -> JobState:
         """Return the state of a job. `queen_jobs.job_state` calls this."""
+        job_id = self._resolve(job_id)
         for captured in self:
             if (captured.queue, captured.id) == (queue, job_id):
                 return "scheduled" if captured.is_scheduled else "waiting"
@@ -265,6 +268,14 @@ class Jobs(list[CapturedJob]):
 
     def result(self, queue: str, job_id: UUID) -> dict[str, Any]:
         """Return what is known about a job. `Job.result` calls this."""
+        return self._row(queue, self._resolve(job_id))
+
+    def _resolve(self, job_id: UUID) -> UUID:
+        while job_id in self._replaced_by:
+            job_id = self._replaced_by[job_id]
+        return job_id
+
+    def _row(self, queue: str, job_id: UUID) -> dict[str, Any]:
         return {"state": self.state(queue, job_id), **self._results.get((queue, job_id), {})}
 
     def open_flow(self, job: Job[..., Any], argument: str, name: str) -> UUID:
@@ -273,6 +284,10 @@ class Jobs(list[CapturedJob]):
         last = self._describe(job, call, uuid4())
         self._flows.open(last.id, name, last.queue, last.flow)
         self._last_jobs[last.queue, last.id] = last
+        if job.keeps_members or job.stops_on_failure:
+            self._flows.keeping.add(last.id)
+        if job.stops_on_failure:
+            self._flows.stopping.add(last.id)
         return last.id
 
     def seal_flow(self, flow_id: UUID) -> bool:
@@ -282,6 +297,22 @@ class Jobs(list[CapturedJob]):
     def flow_state(self, flow_id: UUID) -> FlowState | None:
         """Return how far a flow is. `queen_jobs.flow_state` calls this."""
         return self._flows.states.get(flow_id)
+
+    def flow_members(self, flow_id: UUID) -> list[dict[str, Any]]:
+        """Return what is known about each member. `queen_jobs.flow_members` calls this."""
+        members = self._flows.members(flow_id)
+        if flow_id not in self._flows.keeping:
+            raise ValueError(f"flow {flow_id} does not keep its members; open it with the option keep_members")
+        return [self._row(queue, job_id) | {"message_id": str(job_id)} for queue, job_id in members]
+
+    def cancel_flow(self, flow_id: UUID) -> int:
+        """Remove a flow's jobs, and return their number. `queen_jobs.cancel_flow` calls this."""
+        members, flows = self._flows.members(flow_id), self._flows.states
+        count = int(self.cancel(flows[flow_id].queue, flow_id) == "cancelled")
+        self._flows.seal(flow_id)
+        for queue, job_id in members:
+            count += self.cancel_flow(job_id) if job_id in flows else self.cancel(queue, job_id) == "cancelled"
+        return count
 
     def _enqueue_last_job(self, flow: FlowState) -> None:
         last = self._last_jobs.pop((flow.queue, flow.id))

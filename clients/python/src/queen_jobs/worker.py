@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 import os
+import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
@@ -16,7 +17,7 @@ from psycopg import errors
 from .call import Around
 from .context import Context
 from .cron import Schedule
-from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, KEEP_RATE, RETRY_PAUSE, START_RATE
+from .database import CONFIGURE, DECLARE, DECLARE_EVENTS, JOB_SETUP, KEEP_RATE, RETRY_PAUSE, START_RATE
 from .health import HealthFile
 from .job import Job
 from .keep import Kept
@@ -75,9 +76,9 @@ class Worker:
     - `lease`: after which time other workers get the jobs of this one if its process dies. The worker renews its
       leases, so jobs can take longer.
     - `grace`: how long running jobs may go on when the worker stops.
-    - `unknown_jobs_wait`: jobs of unknown types, and those whose arguments do not fit, wait until they are this old
-      instead of becoming dead letters. Set it to more than a deployment takes. Unless it is 0, a job also waits while
-      another worker knows its type.
+    - `unknown_jobs_wait`: jobs of unknown types, and those whose arguments do not fit, wait so long from their first
+      delivery before they become dead letters. Set it to more than a deployment takes. Unless it is 0, a job also waits
+      while another worker knows its type.
     - `timeout`: the longest time of an attempt, for the jobs that have none. See `job`.
     - `until_empty`: stop when no job waits or runs. Jobs for later do not count.
     - `health_file`: touch this file every second while the worker can start jobs, for the probe of a container.
@@ -154,7 +155,7 @@ class Worker:
         self.around, self.convert = around, convert
         self._ordered_queues: set[str] = set()
         self.queue_settings: dict[str, str] = {}
-        self.is_stuck: Callable[[], bool] = bool
+        self.can_start_jobs: Callable[[], bool] = bool
 
     @property
     def attempts(self) -> int:
@@ -198,6 +199,7 @@ class Worker:
             self.concurrency,
             f": {', '.join(self.jobs)}" if self.jobs else "",
         )
+        _warn_of_shared_context()
         declared = asyncio.create_task(self._start(database, name))
         try:
             await asyncio.wait([declared, stopped], return_when=asyncio.FIRST_COMPLETED)
@@ -207,9 +209,10 @@ class Worker:
                 ordered = set(self.queues) if self.ordered else self._ordered_queues
                 _, kept = declared.result()
                 loop = Loop(self, database, name, ordered=ordered)
-                self.is_stuck = loop.places.is_stuck
+                self.can_start_jobs = lambda: not loop.places.is_stuck()
                 if health:
-                    health.is_stuck = loop.places.is_stuck
+                    health.can_start_jobs = self.can_start_jobs
+                    health.touch()
                 await loop.run(stopped, kept)
         finally:
             if health:
@@ -233,28 +236,51 @@ class Worker:
         """Return whether the login may declare the queues."""
         while True:
             try:
-                await self._declare(database, rates)
-                return True
-            except errors.InsufficientPrivilege:
-                if self.reads_events:
-                    raise
-                logger.warning(
-                    "without the role queen_admin, the worker cannot set up or check its queues (%s). This login "
-                    "sets no rate limits and no options, such as deadlines and the limit of deliveries. They hold "
-                    "only if an administrator has declared them, with the command's option --declare or with "
-                    "Worker.declare. If so, nothing is wrong. Ordered partitions keep their order",
-                    ", ".join(self.queues),
-                )
+                try:
+                    await self._declare(database, rates)
+                    return True
+                except errors.InsufficientPrivilege:
+                    if self.reads_events:
+                        raise
+                await self._read_setup(database)
                 return False
             except PASSING_AT_START as error:
                 logger.warning("cannot set up the queues, trying again: %s", error)
                 await asyncio.sleep(RETRY_PAUSE)
 
+    async def _read_setup(self, database: str) -> None:
+        """Take the queues as they are, and warn of those that are not as this worker would declare them."""
+        connection, others = WorkerConnection(database, self.lease), list(self.queues)
+        try:
+            for queue in self.queues:
+                arguments = {"queue": queue, "group": self.group, "settings": json.dumps(self._settings(queue))}
+                [(answer,)] = await _set_up(queue, partial(connection.fetch, JOB_SETUP, arguments))
+                setup = json.loads(answer)
+                if setup["mode"] == "ordered":
+                    self._ordered_queues.add(queue)
+                if setup["isDeclared"] and self.rates.get(queue) in (
+                    None,
+                    (setup["rateLimit"], setup["ratePeriodSeconds"]),
+                ):
+                    others.remove(queue)
+        except errors.InsufficientPrivilege:
+            # Its pops say which role it lacks.
+            pass
+        finally:
+            await connection.close()
+        if others:
+            logger.warning(
+                "without the role queen_admin, the worker cannot set up its queues (%s), which lack its rate limits or "
+                "options, such as deadlines and the limit of deliveries. Declare them with the command's option "
+                "--declare, or with Worker.declare. Ordered partitions keep their order",
+                ", ".join(others),
+            )
+
     async def declare(self, database: str) -> None:
         """Create the queues, and set their options. Queues that a worker has set up before keep their options.
 
-        A worker does this when it starts. If its login lacks the role `queen_admin`, it logs a warning and uses the
-        queues as they are, so call this when you deploy.
+        A worker does this when it starts. If its login lacks the role `queen_admin`, it uses the queues as they
+        are, so call this when you deploy.
         """
         await self._declare(database, {})
 
@@ -300,6 +326,14 @@ class Worker:
         if self.keep_finished is not None:
             settings["setKeepSeconds"] = self.keep_finished
         return settings
+
+
+def _warn_of_shared_context() -> None:
+    if getattr(sys.modules.get("flask"), "has_app_context", bool)():
+        logger.warning(
+            "a context of Flask is active, so all jobs share it, and with it one session of Flask-SQLAlchemy. Instead "
+            "of pushing it, give each job its own: hooks.around_attempt(lambda job: app.app_context())"
+        )
 
 
 async def _set_up(queue: str, change: Callable[[], Awaitable[T]]) -> T:

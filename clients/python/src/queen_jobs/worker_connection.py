@@ -239,6 +239,8 @@ class WorkerConnection:
                 connection, role = await connect(parameters, autocommit=True, prepare_threshold=None)
         except TimeoutError:
             raise DeadlineError(f"no connection within {CONNECT_DEADLINE:g} s") from None
+        # Tracers replace the factory, and would make a trace of each statement of an idle worker.
+        connection.cursor_factory = AsyncCursor
         self._connection, self._cursors, self._is_cut = connection, {}, False
         try:
             [(is_standby, has_usual_defaults, session_role)] = await self._execute(

@@ -2,8 +2,7 @@
 
 use super::{DECLARE_INTERVAL, MemoryBackend, message_key};
 use crate::backend::{
-    Backend, Database, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Settling, Take, Waited,
-    WantedHandler,
+    Backend, Database, Delivered, Kept, Leased, MessageKey, Presence, QueueSetup, Rate, Refusal, Settling, Take, Waited,
 };
 use crate::error::Error;
 use crate::policy::Mode;
@@ -108,8 +107,12 @@ impl Backend for MemoryBackend {
         Box::pin(async { Ok(Kept { status: "unchanged".to_owned(), again_in: DECLARE_INTERVAL, until_run: None }) })
     }
 
-    fn has_handler<'a>(&'a self, wanted: &'a WantedHandler<'a>) -> BoxFuture<'a, Result<bool, Error>> {
-        Box::pin(async { Ok(self.lock().workers.have(wanted)) })
+    fn refuse<'a>(&'a self, refusal: &'a Refusal<'a>) -> BoxFuture<'a, Result<Option<Duration>, Error>> {
+        Box::pin(async {
+            let mut queues = self.lock();
+            let queue = queues.taken.get(&refusal.message.message_id).map(|(_, job)| job.queue.clone());
+            Ok(queue.map_or(Some(Duration::ZERO), |queue| queues.workers.refuse(refusal, &queue)))
+        })
     }
 
     fn has_work<'a>(&'a self, queue: &'a str, _group: &'a str) -> BoxFuture<'a, Result<bool, Error>> {

@@ -1,6 +1,6 @@
 //! Runs the statements of producers and handlers on the jobs in memory.
 
-use super::{DECLARE_INTERVAL, MemoryBackend, Stored, message_key};
+use super::{DECLARE_INTERVAL, MemoryBackend, Queues, Stored, message_key};
 use crate::envelope::Envelope;
 use crate::error::Error;
 use crate::job_outcome::JobOutcome;
@@ -27,43 +27,41 @@ impl Connection for &MemoryBackend {
                 }
                 self.settle_one(&key, &Settlement::Completed).to_string()
             }
-            Statement::Result { queue, message_id, .. } => self.lock().result(queue, message_id).to_string(),
-            Statement::OpenFlow { queue, partition, body, headers, name, parent, .. } => {
+            Statement::Result { queue, message_id, .. } => {
+                let queues = self.lock();
+                queues.result(queue.clone(), queues.resolve(&queue, message_id)).to_string()
+            }
+            Statement::OpenFlow { queue, partition, body, headers, name, parent, members, .. } => {
                 let partition = partition.filter(|name| name != DEFAULT_PARTITION);
                 let last_job =
                     Stored { partition, headers, flow: parent, ..self.new_job(&queue, body, Duration::ZERO) };
-                self.lock().open_flow(last_job, name)?.to_string()
+                self.lock().open_flow(last_job, name, members)?.to_string()
             }
             Statement::SealFlow { flow } => {
                 let was_open = self.lock().seal_flow(flow)?;
                 self.0.changed.notify_waiters();
                 was_open.to_string()
             }
+            Statement::FlowMembers { flow } => self.lock().flow_members(flow)?.to_string(),
+            Statement::CancelFlow { flow } => {
+                let cancelled = self.lock().cancel_whole(flow)?;
+                self.0.changed.notify_waiters();
+                serde_json::json!({"cancelled": cancelled, "left": {}}).to_string()
+            }
             Statement::FlowState { flow } => self.lock().flow_state(flow).to_string(),
             Statement::FirstTime { consumer, group, message_id } => {
                 self.lock().processed.insert((consumer, group, message_id)).to_string()
             }
             Statement::Cancel { queue, message_id } => {
-                let mut queues = self.lock();
-                let has = |jobs: &[Envelope]| jobs.iter().any(|job| job.job_id == message_id && job.queue == queue);
-                let is_wanted = |job: &mut Stored| job.id == message_id && job.queue == queue;
-                let waiting = queues.waiting.extract_if(.., is_wanted).next();
-                let status = if let Some(job) = waiting.or_else(|| queues.cancel_flow(&queue, message_id)) {
-                    queues.end(&job, JobOutcome::Cancelled);
-                    "cancelled"
-                } else if let Some((_, job)) = queues.taken.remove(&message_id) {
-                    queues.end(&job, JobOutcome::Cancelled);
-                    "running"
-                } else if has(&queues.acked) || queues.dead_letters.iter().any(|(job, _)| job.job_id == message_id) {
-                    "done"
-                } else {
-                    "unknown"
-                };
+                let status = self.lock().cancel(&queue, message_id);
                 // The next job of an ordered partition may be free.
                 self.0.changed.notify_waiters();
                 status.to_owned()
             }
-            Statement::State { queue, message_id } => self.lock().state(&queue, message_id).to_owned(),
+            Statement::State { queue, message_id } => {
+                let queues = self.lock();
+                queues.state(&queue, queues.resolve(&queue, message_id)).to_owned()
+            }
             Statement::Schedule { queue, name, cron, body, partition, skips_if_unfinished: may_be_skipped, .. } => {
                 let (schedule, partition) = (Some(name), partition.map(str::to_owned));
                 let job = Stored { schedule, partition, may_be_skipped, ..self.new_job(queue, body, Duration::ZERO) };
@@ -82,5 +80,25 @@ impl Connection for &MemoryBackend {
                 return Err(Error::Configuration(problem.to_owned()));
             }
         })
+    }
+}
+
+impl Queues {
+    /// Returns the result of `queen.cancel`.
+    pub(super) fn cancel(&mut self, queue: &str, message_id: uuid::Uuid) -> &'static str {
+        let has = |jobs: &[Envelope]| jobs.iter().any(|job| job.job_id == message_id && job.queue == queue);
+        let is_wanted = |job: &mut Stored| job.id == message_id && job.queue == queue;
+        let waiting = self.waiting.extract_if(.., is_wanted).next();
+        if let Some(job) = waiting.or_else(|| self.cancel_flow(queue, message_id)) {
+            self.end(&job, JobOutcome::Cancelled);
+            "cancelled"
+        } else if let Some((_, job)) = self.taken.remove(&message_id) {
+            self.end(&job, JobOutcome::Cancelled);
+            "running"
+        } else if has(&self.acked) || self.dead_letters.iter().any(|(job, _)| job.job_id == message_id) {
+            "done"
+        } else {
+            "unknown"
+        }
     }
 }

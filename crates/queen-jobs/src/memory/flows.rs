@@ -6,6 +6,7 @@ use crate::flow::FlowStage;
 use crate::flow_counts::FlowCounts;
 use crate::headers::{COUNTS_HEADER, ID_HEADER};
 use crate::job_outcome::JobOutcome;
+use crate::statement::Members;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -16,6 +17,9 @@ pub(super) struct StoredFlow {
     stage: FlowStage,
     unfinished: u64,
     counts: FlowCounts,
+    rule: Members,
+    /// The queue and the id of each member.
+    members: Vec<(String, Uuid)>,
 }
 
 impl Queues {
@@ -37,26 +41,30 @@ impl Queues {
     pub(super) fn enrol(&mut self, mut job: Stored) -> Stored {
         self.next_id += 1;
         job.id = Uuid::from_u128(self.next_id);
-        self.add_member(job.flow, job.id);
+        self.add_member(job.flow, &job.queue, job.id);
         if let Some(flow) = job.flow {
             job.headers.get_or_insert_default().insert(ID_HEADER.to_owned(), json!(flow));
         }
         job
     }
 
-    pub(super) fn add_member(&mut self, flow: Option<Uuid>, job: Uuid) {
+    pub(super) fn add_member(&mut self, flow: Option<Uuid>, queue: &str, job: Uuid) {
         if let Some(stored) = flow.and_then(|flow| self.flows.get_mut(&flow)) {
             stored.counts.total += 1;
             stored.unfinished += 1;
+            stored.members.push((queue.to_owned(), job));
             self.memberships.entry(job).or_default().extend(flow);
         }
     }
 
-    pub(super) fn open_flow(&mut self, last_job: Stored, name: String) -> Result<Uuid, Error> {
+    pub(super) fn open_flow(&mut self, last_job: Stored, name: String, rule: Members) -> Result<Uuid, Error> {
         self.check_flow(last_job.flow)?;
         let last_job = self.enrol(last_job);
         let (id, counts) = (last_job.id, FlowCounts::default());
-        self.flows.insert(id, StoredFlow { name, last_job, stage: FlowStage::Open, unfinished: 0, counts });
+        self.flows.insert(
+            id,
+            StoredFlow { name, last_job, stage: FlowStage::Open, unfinished: 0, counts, rule, members: Vec::new() },
+        );
         Ok(id)
     }
 
@@ -84,6 +92,28 @@ impl Queues {
         }
         stored.unfinished -= 1;
         self.waiting.extend(stored.finish());
+        if stored.rule == Members::Required && outcome == JobOutcome::Cancelled {
+            let queue = stored.last_job.queue.clone();
+            self.cancel(&queue, flow);
+        }
+    }
+
+    pub(super) fn flow_members(&mut self, flow: Uuid) -> Result<Value, Error> {
+        let stored = self.flow(flow)?;
+        if stored.rule == Members::Counted {
+            return Err(Error::Database(format!("flow {flow} does not keep its members").into()));
+        }
+        Ok(stored.members.clone().into_iter().map(|(queue, id)| json!([id, self.result(queue, id)])).collect())
+    }
+
+    /// Returns the number of cancelled jobs.
+    pub(super) fn cancel_whole(&mut self, flow: Uuid) -> Result<usize, Error> {
+        let (mut jobs, mut cancelled) = (vec![(self.flow(flow)?.last_job.queue.clone(), flow)], 0);
+        while let Some((queue, id)) = jobs.pop() {
+            cancelled += usize::from(matches!(self.cancel(&queue, id), "cancelled" | "running"));
+            jobs.extend(self.flows.get(&id).into_iter().flat_map(|child| child.members.clone()));
+        }
+        Ok(cancelled)
     }
 
     /// Returns whether this is a last job that waits for its flow.
@@ -101,7 +131,7 @@ impl Queues {
     }
 
     pub(super) fn flow_state(&self, flow: Uuid) -> Value {
-        self.flows.get(&flow).map_or(Value::Null, |StoredFlow { name, last_job, stage, unfinished, counts }| {
+        self.flows.get(&flow).map_or(Value::Null, |StoredFlow { name, last_job, stage, unfinished, counts, .. }| {
             json!({
                 "name": name, "queue": last_job.queue, "parent_id": last_job.flow, "state": stage, "unfinished": unfinished,
                 "counts": counts,
@@ -113,7 +143,8 @@ impl Queues {
 impl StoredFlow {
     /// Returns the last job if its time has come.
     fn finish(&mut self) -> Option<Stored> {
-        (self.stage == FlowStage::Sealed && self.unfinished == 0).then(|| {
+        let is_stopped = self.rule == Members::Required && self.counts.completed < self.counts.total;
+        (self.stage == FlowStage::Sealed && self.unfinished == 0 && !is_stopped).then(|| {
             self.stage = FlowStage::Finished;
             let mut job = self.last_job.clone();
             job.headers.get_or_insert_default().insert(COUNTS_HEADER.to_owned(), json!(self.counts));

@@ -14,6 +14,7 @@ pub(super) struct Record {
     pub progress: Option<Box<RawValue>>,
     pub error: Option<String>,
     pub attempts: u32,
+    pub replaced_by: Option<Uuid>,
 }
 
 impl Queues {
@@ -27,6 +28,13 @@ impl Queues {
         for flow in self.memberships.remove(&job.id).unwrap_or_default() {
             self.count_member(flow, outcome);
         }
+    }
+
+    /// Returns the job that has replaced a scheduled one, or else its own id.
+    pub(super) fn resolve(&self, queue: &str, id: Uuid) -> Uuid {
+        std::iter::successors(Some(id), |&id| self.records.get(&(queue.to_owned(), id))?.replaced_by)
+            .last()
+            .unwrap_or(id)
     }
 
     /// Returns the row of `queen.job_result`.

@@ -3,7 +3,7 @@
 use super::acknowledgment::Acknowledgment;
 use crate::error::Error;
 use crate::push_item;
-use crate::statement::Statement;
+use crate::statement::{Members, Statement};
 use serde_json::json;
 
 const COMPLETE_WITH_RESULT: &str = "SELECT (a.success AND NOT a.noop)::text FROM queen.ack_batch($1::json) a";
@@ -17,9 +17,13 @@ SELECT json_build_object(
   FROM queen.job_result($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid, $1::json ->> 'group') r";
 
 const OPEN_FLOW: &str = "\
-SELECT queen.open_flow($1::json ->> 'queue', ($1::json ->> 'body')::jsonb, coalesce($1::json ->> 'partition', 'Default'),
+queen.open_flow($1::json ->> 'queue', ($1::json ->> 'body')::jsonb, coalesce($1::json ->> 'partition', 'Default'),
                        ($1::json ->> 'headers')::jsonb, $1::json ->> 'name', ($1::json ->> 'parent')::uuid,
-                       $1::json ->> 'group')::text";
+                       $1::json ->> 'group')";
+
+const FLOW_MEMBERS: &str = "\
+SELECT coalesce(json_agg(json_build_array(m.message_id, to_jsonb(m) - 'result') ORDER BY m.ordinality), '[]')::text
+  FROM queen.flow_members(($1::json ->> 'flow')::uuid) WITH ORDINALITY m";
 
 const FLOW_STATE: &str = "\
 SELECT coalesce((
@@ -59,7 +63,10 @@ impl Statement {
             Self::Cancel { .. } => "SELECT queen.cancel($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
             Self::State { .. } => "SELECT queen.job_state($1::json ->> 'queue', ($1::json ->> 'message_id')::uuid)",
             Self::Result { .. } => RESULT,
-            Self::OpenFlow { .. } => OPEN_FLOW,
+            Self::OpenFlow { members: Members::Counted, .. } => &format!("SELECT {OPEN_FLOW}::text"),
+Self::OpenFlow { members, .. } => &format!("SELECT queen.configure_flow({OPEN_FLOW}, true, {})::text", *members == Members::Required),
+Self::FlowMembers { .. } => FLOW_MEMBERS,
+Self::CancelFlow { .. } => "SELECT queen.cancel_flow(($1::json ->> 'flow')::uuid)::text",
             Self::SealFlow { .. } => "SELECT queen.seal_flow(($1::json ->> 'flow')::uuid)::text",
             Self::FlowState { .. } => FLOW_STATE,
             Self::Schedule { skips_if_unfinished, .. } => {

@@ -2,16 +2,18 @@
 
 use super::report::Report;
 use super::{ALL_TYPES, DeadLetter, DeadLetterCopies, HandlerFuture, JobType, Worker};
-use crate::backend::{Database, Delivered, WantedHandler};
+use crate::backend::{Database, Delivered, Refusal};
 use crate::context::{Context, Fields};
 use crate::envelope::{Envelope, Origin};
 use crate::error::JobError;
+use crate::headers::COUNTS_HEADER;
 use crate::hooks;
 use crate::job::Retry;
 use crate::log::Escaped;
 use crate::panic::Panic;
 use crate::policy::{Death, Outcome, Settlement, settle};
 use crate::returned::Returned;
+use crate::unknown_jobs;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -52,8 +54,10 @@ impl Shared {
 
     /// Runs the handler for a message, and returns the result for the broker.
     pub async fn attempt(self: Arc<Self>, message: Delivered) -> Settlement {
+        // The last job of a flow keeps the flow's id through replays.
+        let of_last_job = message.headers.as_ref().filter(|headers| headers.contains_key(COUNTS_HEADER));
         let origin = Origin {
-            message_id: message.key.message_id,
+            message_id: of_last_job.map_or(message.key.message_id, |headers| message.key.first_id(headers)),
             queue: &message.queue,
             stored_at_ms: message.stored_at_ms,
             failures: message.failures,
@@ -75,6 +79,7 @@ impl Shared {
                 Some(outcome) => settle(outcome, job.attempt, &retry, 0.0),
             };
             context.delivery().record_return();
+            context.send_last_progress().await;
             let settlement = if is_batch { settlement.for_batch() } else { settlement.of_job(&job.job_type) };
             self.log(&settlement);
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
@@ -112,18 +117,22 @@ impl Shared {
             headers: message.headers.unwrap_or_default(),
             age_at_start: Duration::from_millis(message.now_ms.saturating_sub(job.enqueued_at_ms)),
             started: Instant::now(),
+            progress: Default::default(),
             is_stopping: self.is_stopping.clone(),
         })
     }
 
     async fn run_handler(self: &Arc<Self>, job: &Envelope, context: &Context, retry: &Retry) -> Settlement {
         let settle = |outcome| settle(outcome, job.attempt, retry, fastrand::f64());
-        let Worker { unknown_jobs, group, timeout, .. } = &self.worker;
+        let Worker { unknown_jobs_wait, group, timeout, .. } = &self.worker;
+        // The future is large, and would otherwise be a part of each job's.
+        let refuse = |job_type| {
+            let refusal =
+                Refusal { message: context.message(), group, job_type, worker: &self.name, wait: *unknown_jobs_wait };
+            Box::pin(unknown_jobs::refuse(self.database.as_ref().map(|database| &*database.0), refusal))
+        };
         let Some(job_type) = self.worker.handler(&job.job_type) else {
-            let wanted = WantedHandler { queue: &job.queue, group, job_type: &job.job_type, worker: &self.name };
-            let broker = self.database.as_ref().map(|database| &*database.0);
-            // The future is large, and would otherwise be a part of each job's.
-            let wait = Box::pin(unknown_jobs.without_handler(broker, &wanted, context.age())).await;
+            let wait = refuse(Some(job.job_type.as_str())).await;
             let outcome = if self.worker.events.is_some() { Outcome::NoEventHandler } else { Outcome::NoHandler };
             return wait.unwrap_or_else(|| settle(outcome(job.job_type.clone())));
         };
@@ -131,9 +140,7 @@ impl Shared {
             let handler = match (job_type.run)(job, context, self) {
                 Ok(handler) => handler,
                 Err(error) => {
-                    return unknown_jobs
-                        .undecodable(context.age())
-                        .unwrap_or_else(|| settle(Outcome::Undecodable(error)));
+                    return refuse(None).await.unwrap_or_else(|| settle(Outcome::Undecodable(error)));
                 }
             };
             let result = match hooks::are_around_attempts() {

@@ -19,6 +19,9 @@ pub(super) type Ended = (MessageKey, Settlement);
 /// How long a handler that must end may take to reach its next `await`, before its place counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
 
+/// How often a worker asks whether its jobs are cancelled, once they have run so long.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 #[derive(Clone, Default)]
 pub(super) struct Leases {
     /// The messages by id.
@@ -101,9 +104,9 @@ impl Leases {
     }
 
     /// As [`Self::live`], in parts that each need only one shard of a router.
-    fn live_by_queue(&self) -> Vec<BTreeSet<Uuid>> {
+    fn live_by_queue(&self, is_wanted: fn(&Held) -> bool) -> Vec<BTreeSet<Uuid>> {
         let mut parts: HashMap<Arc<str>, BTreeSet<Uuid>> = HashMap::new();
-        for held in self.lock().values().filter(|held| held.ends.is_some()) {
+        for held in self.lock().values().filter(|held| held.ends.is_some() && is_wanted(held)) {
             parts.entry(held.key.queue.clone()).or_default().insert(held.key.lease);
         }
         parts.into_values().collect()
@@ -190,13 +193,28 @@ impl Leases {
             let mut result = self.renew(&*broker, &live, lease).await;
             if result.as_ref().is_err_and(Error::is_shard_lost) {
                 result = Ok(());
-                for part in self.live_by_queue() {
+                for part in self.live_by_queue(|_| true) {
                     result = self.renew(&*broker, &part, lease).await.and(result);
                 }
             }
             if let Err(error) = result {
                 warn!("cannot renew leases: {}", error.for_log());
                 next = Instant::now() + DATABASE_RETRY_PAUSE.min(lease / 6);
+            }
+        }
+    }
+
+    /// Drops the handlers of the jobs that are cancelled.
+    pub async fn watch_cancels(self, broker: Arc<dyn Backend>) {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            for part in self.live_by_queue(|held| {
+                held.started.elapsed() >= CHECK_INTERVAL
+                    && !held.task.is_finished()
+                    && !held.key.progress.is_completed()
+            }) {
+                // The renewals report failures. One for a second changes no lease that lasts longer.
+                _ = self.renew(&*broker, &part, Duration::from_secs(1)).await;
             }
         }
     }
@@ -222,7 +240,7 @@ impl Leases {
             let mut messages = by_lease.get(&held.key.lease).into_iter().flatten();
             let is_kept = held.key.progress.is_completed() || messages.any(|one| one.contains(&held.key));
             if is_kept {
-                held.ends = held.ends.and(Some(ends));
+                held.ends = held.ends.map(|earlier| earlier.max(ends));
             }
             !is_kept
         };

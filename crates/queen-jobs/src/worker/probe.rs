@@ -23,17 +23,16 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// Creates the worker's file, if it has one.
-    pub fn start(worker: &Worker, leases: Leases) -> Result<Self, Error> {
-        let file = worker.health_file.clone().map(HealthFile::create).transpose()?;
+    /// Checks that the worker's file can be written, if it has one.
+    pub fn prepare(worker: &Worker, leases: Leases) -> Result<Self, Error> {
+        let file = worker.health_file.clone().map(HealthFile::prepare).transpose()?;
         Ok(Self { file, leases, places: worker.concurrency, timeout: worker.timeout })
     }
 
-    /// Touches the file, unless all places are stuck.
+    /// Creates and touches the file, unless all places are stuck.
     pub async fn watch(self) -> Infallible {
         let (mut was_stuck, mut has_warned) = (false, false);
         loop {
-            sleep(if self.file.is_some() { TOUCH_INTERVAL } else { CHECK_INTERVAL }).await;
             let is_stuck = self.leases.stuck(self.timeout) >= self.places;
             if is_stuck && !was_stuck {
                 error!(
@@ -49,6 +48,7 @@ impl Probe {
             {
                 warn!("cannot write the health file {}: {error}", path.display());
             }
+            sleep(if self.file.is_some() { TOUCH_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     }
 }
@@ -57,9 +57,15 @@ impl Probe {
 struct HealthFile(PathBuf);
 
 impl HealthFile {
-    fn create(path: PathBuf) -> Result<Self, Error> {
-        match touch(&path) {
-            Ok(()) => Ok(Self(path)),
+    fn prepare(path: PathBuf) -> Result<Self, Error> {
+        // That of a killed process must not pass for this one's, so the trial removes it.
+        let trial =
+            if path.exists() { path.clone() } else { path.with_extension(format!("{}.trial", std::process::id())) };
+        match touch(&trial) {
+            Ok(()) => {
+                drop(Self(trial));
+                Ok(Self(path))
+            }
             Err(error) => {
                 Err(Error::Configuration(format!("cannot write the health file {}: {error}", path.display())))
             }

@@ -68,6 +68,7 @@ pub(super) async fn run(
     let mut background = JoinSet::new();
     background.spawn(leases.clone().keep_renewing(broker.clone(), worker.lease));
     if broker.ends_leases() {
+        background.spawn(leases.clone().watch_cancels(broker.clone()));
         background.spawn(leases.clone().watch_the_clock(worker.lease));
     }
     let (stop_sender, is_stopping) = watch::channel(false);

@@ -33,31 +33,30 @@ pub(super) async fn declare_on(
     worker: &Worker,
     rates: &BTreeMap<String, Rate>,
 ) -> Result<Vec<Queue>, Error> {
-    let attempts = worker.handlers.values().map(|one| one.retry.max_attempts()).max().unwrap_or(5);
     let mut queues = Vec::new();
     for name in worker.all_queues() {
-        let dead_letter_to = match &worker.dead_letter_copies {
-            DeadLetterCopies::Unchanged => None,
-            DeadLetterCopies::Suffix(suffix) => Some(format!("{name}{suffix}")),
-            DeadLetterCopies::Off => Some(String::new()),
-        };
-        let Worker { group, is_ordered, keep_finished, .. } = worker;
-        let (is_ordered, keep_finished) = (*is_ordered, *keep_finished);
-        let rate = rates.get(&name).copied();
-        let setup = QueueSetup {
-            queue: &name,
-            group,
-            attempts,
-            is_ordered,
-            dead_letter_to,
-            keep_finished,
-            rate,
-            events: worker.events.as_ref(),
-        };
+        let setup = wanted(worker, &name, rates);
         let mode = broker.declare(&setup).await?;
         queues.push(Queue { settings: Some(setup.settings()), name, mode });
     }
     Ok(queues)
+}
+
+fn wanted<'a>(worker: &'a Worker, queue: &'a str, rates: &BTreeMap<String, Rate>) -> QueueSetup<'a> {
+    QueueSetup {
+        queue,
+        group: &worker.group,
+        attempts: worker.handlers.values().map(|one| one.retry.max_attempts()).max().unwrap_or(5),
+        is_ordered: worker.is_ordered,
+        dead_letter_to: match &worker.dead_letter_copies {
+            DeadLetterCopies::Unchanged => None,
+            DeadLetterCopies::Suffix(suffix) => Some(format!("{queue}{suffix}")),
+            DeadLetterCopies::Off => Some(String::new()),
+        },
+        keep_finished: worker.keep_finished,
+        rate: rates.get(queue).copied(),
+        events: worker.events.as_ref(),
+    }
 }
 
 /// The queues of a worker that starts.
@@ -71,22 +70,31 @@ pub(super) struct Setup {
 pub(super) async fn declare_if_allowed(broker: &dyn Backend, worker: &Worker) -> Result<Setup, Error> {
     match declare_on(broker, worker, &BTreeMap::new()).await {
         Err(error) if error.is_permission_denied() && worker.events.is_none() => {
-            let names = worker.all_queues();
-            warn_of_unchecked_queues(&names);
-            let mode = if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked };
-            Ok(Setup {
-                queues: names.into_iter().map(|name| Queue { name, mode, settings: None }).collect(),
-                is_admin: false,
-            })
+            let (mut queues, mut others) = (Vec::new(), Vec::new());
+            for name in worker.all_queues() {
+                let (mode, is_declared) = match broker.read_setup(&wanted(worker, &name, &worker.rates)).await {
+                    // Its pops say which role it lacks.
+                    Err(error) if error.is_permission_denied() => {
+                        (if worker.is_ordered { Mode::Ordered } else { Mode::Unchecked }, false)
+                    }
+                    found => found?,
+                };
+                others.extend((!is_declared).then(|| name.clone()));
+                queues.push(Queue { name, mode, settings: None });
+            }
+            if !others.is_empty() {
+                warn_of_unchecked_queues(&others);
+            }
+            Ok(Setup { queues, is_admin: false })
         }
         queues => Ok(Setup { queues: queues?, is_admin: true }),
     }
 }
 
-/// Tells the operator that a worker does not know whether these queues are parallel.
+/// Tells the operator that these queues may lack what the worker would declare.
 pub(crate) fn warn_of_unchecked_queues(queues: &[String]) {
     tracing::warn!(
-        "without the role queen_admin, the worker cannot set up or check its queues ({}). Ordered \
+        "without the role queen_admin, the worker cannot set up its queues ({}). Ordered \
          partitions keep their order. Deadlines, rate limits and the limit of deliveries \
          apply only if `declare` has set up the queues",
         queues.join(", ")

@@ -15,13 +15,8 @@ use tracing::info;
 
 pub(super) async fn run(worker: Worker, database: Database, stop: impl Future<Output = ()>) -> Result<(), Error> {
     let leases = Leases::default();
-    let probe = Probe::start(&worker, leases.clone())?;
-    // The probe has no task of its own, so that it fails if the worker's task is held up.
-    tokio::select! {
-        biased;
-        never = probe.watch() => match never {},
-        result = serve(worker, database, leases, stop) => result?,
-    }
+    let probe = Probe::prepare(&worker, leases.clone())?;
+    serve(worker, database, leases, probe, stop).await?;
     info!("the worker has stopped");
     Ok(())
 }
@@ -30,6 +25,7 @@ async fn serve(
     mut worker: Worker,
     database: Database,
     leases: Leases,
+    probe: Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), Error> {
     let (mut stop, broker) = (pin!(stop), database.0.clone());
@@ -41,7 +37,12 @@ async fn serve(
     let mut keepers = Keepers::new(broker, name.clone());
     let declared = declare(&mut worker, &setup, &mut keepers, stop.as_mut()).await;
     if let Ok(Some(())) = declared {
-        run::run(worker, name, database, setup.queues, leases, stop).await;
+        // The probe has no task of its own, so that it fails if the worker's task is held up.
+        tokio::select! {
+            biased;
+            never = probe.watch() => match never {},
+            () = run::run(worker, name, database, setup.queues, leases, stop) => {}
+        }
     }
     // The last report also hands this worker's declarations over to the others.
     keepers.stop().await;

@@ -55,5 +55,15 @@ pub async fn check(db: &Db) -> Result<(), Error> {
     let inner = flow_state(pool, flow).await?.unwrap();
     assert_eq!((inner.state, inner.parent_id, inner.counts.total), (FlowStage::Finished, Some(outer), 3));
     assert_eq!(db.column("SELECT name FROM queen.schedules WHERE skips_if_unfinished").await, ["leap day"]);
+    cancel_whole(pool).await?;
+    cancel_whole(&queen_jobs::MemoryBackend::new()).await
+}
+
+async fn cancel_whole(database: impl queen_jobs::Connection + Copy) -> Result<(), Error> {
+    let flow = open_flow_with(database, &Double(1), FlowOptions::default().keep_members()).await?;
+    let id = enqueue_with(database, &Double(1), Options::default().flow(flow).after(Duration::from_secs(3600))).await?;
+    assert_eq!(queen_jobs::cancel_flow(database, flow).await?.cancelled, 2);
+    let members = queen_jobs::flow_members::<u64>(database, flow).await?;
+    assert_eq!((members.len(), members[0].0, members[0].1.outcome), (1, id, Some(JobOutcome::Cancelled)));
     Ok(())
 }

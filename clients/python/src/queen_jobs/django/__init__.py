@@ -1,6 +1,6 @@
 """A Django application: a backend for Django's tasks, a migration, and the command `queen_worker`."""
 
 from .backend import Backend, open_flow
-from .options import limits, with_options
+from .options import limits, with_flow_options, with_options
 
-__all__ = ["Backend", "limits", "open_flow", "with_options"]
+__all__ = ["Backend", "limits", "open_flow", "with_flow_options", "with_options"]

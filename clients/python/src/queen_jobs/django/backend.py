@@ -16,7 +16,7 @@ from ..job import is_generator
 from ..policy import Retry, read_timeout
 from ..rate import read_rate
 from . import api, results
-from .options import options_of
+from .options import flow_options_of, options_of
 from .task_job import TaskJob, task_result
 
 _OPTIONS = ("CONVERT", "CRON", "DATABASE", "FAILED_MEANS_DEAD", "KEEP_RESULTS", "RATES", "RETRY", "TIMEOUT")
@@ -116,10 +116,13 @@ class Backend(api.BaseTaskBackend):
             if options.get("unique") is None and options.get("unique_per_job") is None:
                 payload["call"] |= {"enqueued_at": datetime.now(UTC), "run_after": at}
                 now = results.for_django(payload["call"]["enqueued_at"])
+        elif task.priority != getattr(declared, "priority", 0):
+            payload["call"] = {"priority": task.priority}
         if at is not None and timezone.is_naive(at):
             # Without USE_TZ, Django's times are in TIME_ZONE.
             at = timezone.make_aware(at, timezone.get_default_timezone())
-        job_id = store(job.with_options(**options).with_options(at=at), connections[self.database], **payload)
+        chosen = job.with_options(**options).with_options(at=at).with_flow_options(**flow_options_of(task))
+        job_id = store(chosen, connections[self.database], **payload)
         result = task_result(task, job_id, payload, status=api.base.TaskResultStatus.READY, enqueued_at=now)
         for signal in api.signals_named("task_enqueued"):
             signal.send(type(self), task_result=result)

@@ -45,9 +45,32 @@ def with_options(task: T, /, **options: Unpack[Options]) -> T:
     """Return the same task with options of `Job.with_options`, such as `unique_per_job` and `key`."""
     for name in options.keys() & _DJANGO_NAMES:
         raise TypeError(f"instead of `{name}`, a task has `using({_DJANGO_NAMES[name]}=…)`")
+    return _changed(task, queen_options=merge(options_of(task), options), queen_flow=flow_options_of(task))
+
+
+def with_flow_options(
+    task: T,
+    /,
+    *,
+    name: str | None = None,
+    group: str | None = None,
+    keep_members: bool | None = None,
+    stop_on_failure: bool | None = None,
+) -> T:
+    """Return the same task with the options of `Job.with_flow_options`, for `open_flow`."""
+    given = {"name": name, "group": group, "keep_members": keep_members, "stop_on_failure": stop_on_failure}
+    flow = flow_options_of(task) | {option: value for option, value in given.items() if value is not None}
+    return _changed(task, queen_options=options_of(task), queen_flow=flow)
+
+
+def flow_options_of(task: Any) -> dict[str, Any]:
+    """Return what `with_flow_options` has set."""
+    return getattr(task, "queen_flow", None) or {}
+
+
+def _changed(task: T, **own: object) -> T:
     given: Any = task
-    members = {one.name: getattr(task, one.name) for one in fields(given) if one.init}
-    members["queen_options"] = merge(options_of(task), options)
+    members = {one.name: getattr(task, one.name) for one in fields(given) if one.init} | own
     kind: Any = type(task) if hasattr(task, "queen_options") else _with_options_field(given.__class__)
     changed: T = kind(**members)
     return changed
@@ -62,11 +85,11 @@ def options_of(task: Any) -> Options:
 @cache
 def _with_options_field(kind: type) -> type:
     """Return a subclass of a class of tasks. `using` copies all fields, so it keeps the options."""
-    options = ("queen_options", Any, field(default=None, compare=False, repr=False))
+    own = [(name, Any, field(default=None, compare=False, repr=False)) for name in ("queen_options", "queen_flow")]
 
     def reduce(task: Any) -> tuple[Any, ...]:
         plain = kind(**{one.name: getattr(task, one.name) for one in fields(kind) if one.init})
-        return partial(with_options, **task.queen_options), (plain,)
+        return partial(_changed, queen_options=task.queen_options, queen_flow=task.queen_flow), (plain,)
 
     methods = {"__reduce__": reduce}
-    return make_dataclass(kind.__name__, [options], bases=(kind,), namespace=methods, frozen=True, kw_only=True)
+    return make_dataclass(kind.__name__, own, bases=(kind,), namespace=methods, frozen=True, kw_only=True)

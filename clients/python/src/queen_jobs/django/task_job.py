@@ -4,6 +4,7 @@ import inspect
 import os
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from traceback import format_exception
@@ -159,8 +160,13 @@ class TaskJob(Job[..., Any]):
                 payload = context.payload
             case _:
                 payload = {"args": [], "kwargs": {}}
+        task = self._task
+        # A producer without Django can send any priority, and a replay can go to any queue.
+        with suppress(api.InvalidTask, AttributeError, TypeError, ValueError):
+            task = task.using(priority=payload.get("call", {}).get("priority"), backend=self._backend.alias)
+            task = task.using(queue_name=context.queue)
         return task_result(
-            self._task,
+            task,
             context.job_id,
             payload,
             backend=self._backend.alias,

@@ -13,12 +13,13 @@ from django.utils.module_loading import autodiscover_modules
 from ....command import DECLARE_HELP, SHARED_OPTIONS, add_shared_options, exit_soon, serve
 from ....job import Job
 from ....places import StuckError
+from ....process import obey_sigterm_as_init
 from ....rate import combine
 from ....team import subscribers_among, workers_of
 from ....worker import Worker
 from ...backend import Backend, backends
 from ...cron import schedules
-from ...database import around_job, connection_string
+from ...database import around_job, connection_string, prepare_for_tasks
 from ...lookup import Lookup
 
 
@@ -48,6 +49,7 @@ class Command(BaseCommand):
             raise CommandError(f'set TASKS["{options["backend"]}"] to {{"BACKEND": "queen_jobs.django.Backend"}}')
         if options["log_level"]:
             logging.getLogger("queen_jobs").setLevel(options["log_level"])
+        obey_sigterm_as_init()
         autodiscover_modules("tasks")
         members = [member for module in options["modules"] for member in vars(import_module(module)).values()]
         # `isinstance` would wake lazy objects. A job can be in several modules, also with another queue.
@@ -67,6 +69,7 @@ class Command(BaseCommand):
                 worker.around = worker.around or around_job
             if queues:
                 workers.append(_task_worker(backend, found, queues, options | {"queue": ranked}))
+            prepare_for_tasks(sum(worker.concurrency for worker in workers))
             serve(workers, connection_string(backend.database), reload=options["reload"], declare=options["declare"])
         except (psycopg.Error, StuckError, ValueError) as error:
             raise CommandError("\n".join([str(error).strip(), *getattr(error, "__notes__", ())])) from None
