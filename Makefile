@@ -56,7 +56,7 @@ test-install: package package-libraries ## install each part from its package an
 test-assert: assert-prerequisites ## run tests on a PostgreSQL with assertions, which is built from source
 	scripts/test-assert.sh
 
-test-versions: prerequisites python-packages ## run tests on PostgreSQL 16 to 18, pg_upgrade, other Pythons and Django 6; needs micromamba
+test-versions: prerequisites python-packages ## run tests on PostgreSQL 16 to 18, pg_upgrade, and the libraries' lowest versions; needs micromamba
 	scripts/test-versions.sh
 
 test-sdk: install ## run the tests of the published SDKs against the sidecar; needs network

@@ -2,7 +2,7 @@
 # Checks that the programs for the build exist, and installs missing Debian packages: PostgreSQL with its headers, and curl.
 # Starts no PostgreSQL. Prints nothing if everything exists.
 #   prerequisites.sh [python] [chromium] [node] [pgbouncer] [patroni] [bzip2] [shellcheck] [plproxy] [promtool] [nginx] [pgq]
-#                    [debootstrap] [dpkg-dev]
+#                    [debootstrap] [dpkg-dev] [flex]
 # The arguments name further programs that some tests need. `chromium` takes 414 MB of disk space.
 set -euo pipefail
 
@@ -26,6 +26,9 @@ packages=()
 if ! command -v curl >/dev/null; then packages+=(curl); fi
 case " $* " in
 *" python "*) python3 -c 'import ensurepip, venv' 2>/dev/null || packages+=(python3-venv) ;;
+esac
+case " $* " in
+*" flex "*) { command -v flex && command -v bison; } >/dev/null || packages+=(flex bison) ;;
 esac
 case " $* " in
 *" bzip2 "*) command -v bzip2 >/dev/null || packages+=(bzip2) ;;

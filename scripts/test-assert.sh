@@ -7,6 +7,7 @@
 # test-layers.sh lists the variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/debian-source.sh
 source scripts/missing.sh
 source scripts/test-layers.sh
 
@@ -17,28 +18,6 @@ layers=("$@")
 if [ ${#layers[@]} = 0 ]; then layers=("${assertion_layers[@]}"); fi
 
 say() { echo "test-assert: $*" >&2; }
-
-# Downloads the newest available source package. Does not change the package lists of this machine.
-download() {
-    local folder=$1/apt file version
-    mkdir -p "$folder"/{lists,archives}/partial "$folder/sources"
-    : >"$folder/status"
-    for file in /etc/apt/sources.list /etc/apt/sources.list.d/*.{list,sources}; do
-        if [ -e "$file" ]; then
-            sed 's/^deb /deb-src /; s/^Types:.*/Types: deb-src/' "$file" >"$folder/sources/$(basename "$file")"
-        fi
-    done
-    local apt=(-o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$folder/sources"
-        -o Dir::Etc::preferencesparts=- -o Dir::State::lists="$folder/lists" -o Dir::State::status="$folder/status"
-        -o Dir::Cache::archives="$folder/archives" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
-        -o APT::Sandbox::User=root -o Acquire::Retries=3)
-    apt-get "${apt[@]}" -qq update || true # one list may be missing, and another have the package
-    for version in $(apt-cache "${apt[@]}" showsrc "postgresql-$major" | sed -n 's/^Version: //p' | sort -rVu); do
-        (cd "$1" && apt-get "${apt[@]}" -qq source --download-only --tar-only "postgresql-$major=$version") && return
-        say "the mirror does not have the source of postgresql-$major $version"
-    done
-    return 1
-}
 
 # Builds and installs only the parts that the tests use. The programs find libpq by a relative path, because their
 # folder is copied later.
@@ -63,7 +42,7 @@ if [ ! -e "$built" ]; then
     work=$built.new
     rm -rf "$work"
     mkdir -p "$work"
-    if ! download "$work" >"$work/log" 2>&1; then
+    if ! download_source "$work" "postgresql-$major" >"$work/log" 2>&1; then
         cat "$work/log" >&2
         skip_check "cannot download the source package of PostgreSQL $major (see above), so no assertion was checked"
     fi

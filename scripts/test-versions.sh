@@ -1,11 +1,12 @@
 #!/bin/bash
 # Runs the layers sql, semantics and upgrade on other major versions of PostgreSQL, which micromamba installs from
-# conda-forge. With 18, also moves a filled database there from 15 with pg_upgrade.
-#   test-versions.sh [MAJOR...]                   default: 16 17 18, and test-python-versions.sh
+# conda-forge. With 18, also runs the layer shards, and moves a filled database there from 15 with pg_upgrade.
+#   test-versions.sh [MAJOR...]                   default: 16 17 18, and test-library-versions.sh
 #   test-versions.sh --compile-only [MAJOR...]
 # test-layers.sh lists the variables.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source scripts/debian-source.sh
 source scripts/test-layers.sh
 
 compile_only=no
@@ -14,8 +15,8 @@ if [ "${1:-}" = --compile-only ]; then
     shift
 fi
 majors=("$@")
-tests_python=no
-if [ $# = 0 ]; then majors=(16 17 18) tests_python=yes; fi
+tests_libraries=no
+if [ $# = 0 ]; then majors=(16 17 18) tests_libraries=yes; fi
 for major in "${majors[@]}"; do
     if [[ $major != 1[5-8] ]]; then
         echo "\"$major\" is not a major version of PostgreSQL that queen supports: choose from 15, 16, 17 and 18" >&2
@@ -54,6 +55,15 @@ install_server() {
         install_into "$servers/$1/bin/pg_config" "$build_config"
 }
 
+# shellcheck disable=SC2317 # `step` calls it
+install_plproxy() {
+    local work=$servers/plproxy
+    scripts/prerequisites.sh flex && mkdir -p "$work/source" && download_source "$work" postgresql-plproxy trixie &&
+        tar -xf "$work"/*.orig.tar.* -C "$work/source" --strip-components 1 &&
+        make -s -C "$work/source" install PG_CONFIG="$1" CC=gcc FLEX=flex BISON=bison with_llvm=no \
+            CFLAGS='-O1 -fPIC -fwrapv -fno-strict-aliasing'
+}
+
 source scripts/steps.sh
 layers=(sql semantics upgrade)
 step "build the sidecar and the tests" build_layers "${layers[@]}"
@@ -65,10 +75,12 @@ for major in "${majors[@]}"; do
         step "PostgreSQL $major: layer $layer" run_layer "$servers/$major/bin/pg_config" "$layer"
     done
     if [ "$major" = 18 ]; then
+        step "PostgreSQL 18: build PL/Proxy" install_plproxy "$servers/18/bin/pg_config"
+        step "PostgreSQL 18: layer shards" run_layer "$servers/18/bin/pg_config" shards
         # Debian's 15 will not do: see "Tested versions" in docs/guides/install.md.
         step "PostgreSQL 15: install it and the extension" install_server 15
         step "pg_upgrade from 15 to 18" scripts/test-pg-upgrade.sh "$servers/15/bin" "$servers/18/bin"
     fi
 done
-if [ "$tests_python" = yes ]; then nested_steps scripts/test-python-versions.sh; fi
+if [ "$tests_libraries" = yes ]; then nested_steps scripts/test-library-versions.sh; fi
 finish_steps

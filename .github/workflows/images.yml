@@ -26,9 +26,13 @@ jobs:
           for image in $images; do
             name=${image%-amd64}
             remote=ghcr.io/${GH_REPO,,}/$name
+            pushed=()
             for arch in amd64 arm64; do
+              # A release can lack arm64.
+              docker image inspect "$name-$arch" >/dev/null || continue
+              pushed+=("$remote-$arch")
               docker tag "$name-$arch" "$remote-$arch"
               docker push "$remote-$arch"
             done
-            docker buildx imagetools create --tag "$remote" "$remote-amd64" "$remote-arm64"
+            docker buildx imagetools create --tag "$remote" "${pushed[@]}"
           done

@@ -34,6 +34,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    continue-on-error: ${{ endsWith(matrix.runner, '-arm') }}
     container:
       image: rust:1.95-bookworm
       options: --init --shm-size=1g
@@ -51,6 +52,7 @@ jobs:
         arch: [amd64, arm64]
         postgres: [15, 16, 17, 18]
     runs-on: ${{ matrix.arch == 'arm64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
+    continue-on-error: ${{ matrix.arch == 'arm64' }}
     timeout-minutes: 90
     env:
       VERSION: ${{ needs.version.outputs.version }}

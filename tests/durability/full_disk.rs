@@ -2,6 +2,7 @@
 
 use queen_tests::Cluster;
 use queen_tests::session::{Session, sqlstate};
+use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,7 +17,9 @@ impl SmallDisk {
         std::fs::create_dir(&folder).expect("a folder");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", size, "tmpfs"]).arg(&folder).status();
         if !mounted.is_ok_and(|status| status.success()) {
-            eprintln!("skipped: this user may not mount a file system");
+            // The test harness would hide `eprintln!` of a test that passes.
+            let test = std::thread::current().name().unwrap_or_default().to_owned();
+            _ = writeln!(std::io::stderr(), "NOT RUN: {test}, because this user may not mount a file system");
             return None;
         }
         let owner = cluster.data().metadata().expect("the data folder");
