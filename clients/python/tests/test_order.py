@@ -81,7 +81,7 @@ async def test_a_worker_warns_once_if_it_cannot_check_its_queues(
         push(database, queue, n, "ada")
     async with running(Worker(task), url):
         await wait_until_settled(database, queue)
-    assert caplog.text.count(f"cannot set up or check its queues ({queue})") == warnings
+    assert caplog.text.count(f"cannot set up its queues ({queue})") == warnings
 
 
 @pytest.mark.parametrize(("places", "taken"), [(1, 1), (2, 2), (1000, 3)])

@@ -83,8 +83,15 @@ def test_declare_checks_a_schedule_that_is_locked(queue: str, tmp_path: Path) ->
 async def test_a_consumer_says_what_it_has_not_set(queue: str, caplog: pytest.LogCaptureFixture) -> None:
     async with running(Worker(job(queue, rate=(1, 1))(lambda: None)), as_role("queen_consumer")):
         await wait_for(lambda: "without the role queen_admin" in caplog.text)
-    for words in ("sets no rate limits", "--declare", "nothing is wrong"):
+    for words in ("lack its rate limits", "--declare"):
         assert words in caplog.text
+
+
+async def test_a_consumer_is_silent_about_declared_queues(queue: str, caplog: pytest.LogCaptureFixture) -> None:
+    worker = Worker(job(queue, rate=(1, 1))(lambda: None), until_empty=True)
+    await worker.declare(URL)
+    await worker.run_until(as_role("queen_consumer"), asyncio.Event().wait())
+    assert "queen_admin" not in caplog.text
 
 
 async def test_a_worker_names_the_role_that_taking_jobs_needs(queue: str, caplog: pytest.LogCaptureFixture) -> None:

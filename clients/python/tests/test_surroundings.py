@@ -96,7 +96,7 @@ def test_a_signal_that_a_launcher_passes_on_is_no_second_one(database, queue, mo
 
 
 TASKS = """
-import os, time
+import os, signal, time
 from asgiref.sync import sync_to_async
 from django.db import connection
 from django_tasks import task
@@ -114,26 +114,25 @@ def fail():
 @task(queue_name=os.environ["QUEUE"])
 @limits(timeout=1)
 async def hang():
-    await sync_to_async(time.sleep)(1000)
+    await sync_to_async(lambda: (time.sleep(3), os.kill(os.getpid(), signal.SIGTERM), time.sleep(1000)))()
 """
 
 MANAGE = """
 import os, django
 from django.conf import settings
-from django.core.management import call_command
+from django.core.management import execute_from_command_line
 from psycopg.conninfo import conninfo_to_dict
-from queen_jobs import Retry
 
 options = conninfo_to_dict(os.environ["DATABASE_URL"]) | {pool}
 database = dict(ENGINE="django.db.backends.postgresql", NAME=options.pop("dbname"), OPTIONS=options)
-retry = Retry(attempts={attempts}, first_pause=0.001)
+retry = dict(attempts={attempts}, first_pause=0.001)
 backend = dict(BACKEND="queen_jobs.django.Backend", QUEUES=[os.environ["QUEUE"]], OPTIONS=dict(RETRY=retry))
 apps = ["django_tasks", "queen_jobs.django"]
 settings.configure(INSTALLED_APPS=apps, DATABASES=dict(default=database), TASKS=dict(default=backend))
 django.setup()
 import shop
 shop.{task}.enqueue()
-call_command("queen_worker", "shop", "--until-empty", "--grace=0")
+execute_from_command_line(["manage.py", "queen_worker", "shop", "--until-empty", "--grace=0"])
 """
 
 
@@ -159,9 +158,8 @@ def test_a_task_knows_its_priority_and_a_small_pool_is_named(tmp_path, queue):
     assert "has 4 connections, but 16 tasks" in done.stderr
 
 
-def test_a_query_that_hangs_in_an_async_task_does_not_freeze_the_stop(tmp_path, database, queue):
-    manage(tmp_path, queue, "hang")
-    assert value(database, "SELECT count(*) FROM queen.dlq(%s)", queue) == 1
+def test_a_query_that_hangs_in_an_async_task_does_not_freeze_the_stop(tmp_path, queue):
+    assert "the worker has stopped" in manage(tmp_path, queue, "hang").stderr
 
 
 SENTRY = """

@@ -260,10 +260,9 @@ async def test_the_function_knows_its_job(database: psycopg.Connection, queue: s
 
 
 async def test_jobs_of_unknown_types_wait_for_a_new_worker(
-    database: psycopg.Connection, queue: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    database: psycopg.Connection, queue: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
-    monkeypatch.setattr("queen_jobs.unknown.UNKNOWN_JOB_PAUSE", 0.1)
     log = Log(queue)
     log.job.enqueue(database, 1)
 

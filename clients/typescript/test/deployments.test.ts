@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { after, describe, test } from "node:test";
@@ -42,7 +42,9 @@ describe("a worker", { concurrency: 4 }, () => {
   test("leaves a job of an unknown type to a live worker that knows it", async () => {
     const mail = job({ queue: newQueue(), name: "mail" }, () => {});
     const attempts = await besideBusyNewCode(mail.queue, () =>
-      withWorker({ jobs: [mail] }, (lines) => logged(lines, /given back for 1.0 s: another worker has a handler/)),
+      withWorker({ jobs: [mail] }, (lines) =>
+        logged(lines, /given back for 1.0 s: it waits for other code: no handler/),
+      ),
     );
     assert.deepEqual([attempts, await codes(mail.queue)], [[1, 1], []]);
   });
@@ -57,7 +59,7 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual(await codes(mail.queue), ["no_handler"]);
   });
 
-  test("lets young jobs wait that it does not know or cannot decode, but not old ones", async () => {
+  test("lets jobs wait that it does not know or cannot decode, also after a backlog", async () => {
     const mail = job({ queue: newQueue(), name: "mail", schema: z.object({ to: z.string() }) }, () => {});
     for (const type of ["mail", "export"]) {
       for (const more of [{}, { enqueued_at_ms: 1 }]) {
@@ -67,7 +69,10 @@ describe("a worker", { concurrency: 4 }, () => {
     const log = await withWorker({ jobs: [mail], unknownJobsWait: "1h" }, (lines) => logged(lines, /^job /, 4));
     for (const reason of ["no handler", "decode error"])
       assert.match(log, new RegExp(`given back for 10.0 s: .*${reason}`));
-    assert.deepEqual(await codes(mail.queue), ["decode_error", "no_handler"]);
+    assert.deepEqual(await codes(mail.queue), []);
+    await pool.query("SELECT queen.run_jobs_now($1)", [{ queue: mail.queue }]);
+    await withWorker({ jobs: [mail], unknownJobsWait: "1ms" }, () => settled(mail.queue));
+    assert.deepEqual(await codes(mail.queue), ["decode_error", "decode_error", "no_handler", "no_handler"]);
   });
 
   test("warns once of each member that a schema drops, without its value", async () => {
@@ -144,6 +149,7 @@ describe("a worker", { concurrency: 4 }, () => {
       await logged(lines, /all 1 places are stuck/);
       rmSync(healthFile);
       await withWorker(clock, async () => {
+        await until("the clock", () => existsSync(clock.healthFile));
         for (const _ of [1, 2]) {
           const before = statSync(clock.healthFile).mtimeMs;
           await until("a touch", () => statSync(clock.healthFile).mtimeMs > before);
@@ -159,17 +165,18 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual([log.match(/are stuck/g)?.length, existsSync(healthFile)], [1, false]);
   });
 
-  test("touches its health file while it waits for the database", async (t) => {
+  test("removes an old health file, and creates none while it waits for the database", async (t) => {
     const [task, healthFile] = [job({ queue: newQueue(), name: "task" }, () => {}), `${folder}/waiting`];
     const silent = createServer((socket) => socket.on("error", () => {}).resume()).listen(0, "127.0.0.1");
     t.after(() => silent.close());
     await once(silent, "listening");
-    const comesBack = async () => {
-      rmSync(healthFile);
-      await until("the file", () => existsSync(healthFile));
+    writeFileSync(healthFile, "");
+    const staysAway = async () => {
+      await once(silent, "connection");
+      assert.ok(!existsSync(healthFile));
     };
     const login = `host=127.0.0.1 port=${(silent.address() as AddressInfo).port} user=nobody`;
-    assert.match(await withWorker({ jobs: [task], healthFile }, comesBack, login), /the worker has stopped$/);
+    assert.match(await withWorker({ jobs: [task], healthFile }, staysAway, login), /the worker has stopped$/);
     assert.ok(!existsSync(healthFile));
   });
 

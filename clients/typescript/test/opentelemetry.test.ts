@@ -38,7 +38,7 @@ test("the first attempt continues the trace of the request, and later ones link 
   });
   assert.deepEqual(
     [created.kind, created.parentSpanContext?.spanId, created.attributes, others],
-    [SpanKind.PRODUCER, request.spanId, operation("create"), []],
+    [SpanKind.PRODUCER, request.spanId, { ...operation("create"), "messaging.message.id": id }, []],
   );
   const attempts = spans(`process ${task.queue}`);
   const producer = created.spanContext().spanId;

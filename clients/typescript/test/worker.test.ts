@@ -254,11 +254,14 @@ describe("a worker", { concurrency: 3 }, () => {
 
   test("says what a login without queen_admin does not set, and that `declare` is enough", async () => {
     const task = job({ queue: newQueue(), name: "task", rate: { limit: 14, per: "1s" } }, () => {});
-    await new Worker({ jobs: [task] }).declare(url);
-    await task.enqueue(pool);
     await withLogin(["queen_consumer"], async (login) => {
-      const log = await withWorker({ jobs: [task] }, () => settled(task.queue), login);
-      assert.match(log, /does not set the rate limit.*only if an administrator has run.*If so, nothing is wrong/);
+      const log = async () => {
+        await task.enqueue(pool);
+        return withWorker({ jobs: [task] }, () => settled(task.queue), login);
+      };
+      assert.match(await log(), /does not set the rate limit.*Let an administrator run/);
+      await new Worker({ jobs: [task] }).declare(url);
+      assert.doesNotMatch(await log(), /queen_admin|administrator/);
     });
   });
 

@@ -78,6 +78,10 @@ pub(crate) fn end_attempt(span: &Span, settlement: &Settlement) {
     }
 }
 
+pub(crate) fn is_span_recorded() -> bool {
+    Span::current().context().span().is_recording()
+}
+
 fn describe(span: &Span, operation: &'static str, job_type: &str, queue: &str) {
     span.set_attribute("messaging.system", "queen");
     span.set_attribute("messaging.destination.name", queue.to_owned());

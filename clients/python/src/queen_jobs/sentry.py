@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 import sentry_sdk
-from sentry_sdk.integrations.logging import ignore_logger
+from sentry_sdk.integrations import logging
 
 from . import hooks
 from .context import Context
@@ -37,7 +37,8 @@ def _add_processor() -> None:
 
 
 def _name(job: Context) -> None:
-    # Django logs each failed attempt as an error.
+    # Django logs each failed attempt as an error. Version 3 of the SDK has renamed the function.
+    ignore_logger = getattr(logging, "ignore_logger_for_events", logging.ignore_logger)
     ignore_logger("django.tasks")
     ignore_logger("django_tasks")
     sentry_sdk.set_tag("queen.job", job.job_type)

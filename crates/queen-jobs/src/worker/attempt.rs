@@ -13,6 +13,8 @@ use crate::log::Escaped;
 use crate::panic::Panic;
 use crate::policy::{Death, Outcome, Settlement, settle};
 use crate::returned::Returned;
+#[cfg(feature = "opentelemetry")]
+use crate::trace_context::is_span_recorded;
 use crate::unknown_jobs;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
@@ -22,6 +24,23 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, error, info, info_span, warn};
+
+/// Logs a text of the user's code, which can have a password. A recorded span would export it, so it then stands outside.
+macro_rules! log_text {
+    ($level:ident, $job:ident, $($line:tt)+) => {
+        if is_span_recorded() {
+            let Envelope { job_id, job_type, queue, attempt, .. } = &$job;
+            $level!(parent: None, %job_id, job_type, queue, attempt, $($line)+)
+        } else {
+            $level!($($line)+)
+        }
+    };
+}
+
+#[cfg(not(feature = "opentelemetry"))]
+fn is_span_recorded() -> bool {
+    false
+}
 
 /// What all attempts of a worker need.
 pub(super) struct Shared {
@@ -81,9 +100,9 @@ impl Shared {
             context.delivery().record_return();
             context.send_last_progress().await;
             let settlement = if is_batch { settlement.for_batch() } else { settlement.of_job(&job.job_type) };
-            self.log(&settlement);
+            self.log(&job, &settlement);
             if let Some(Returned::Problem(problem)) = context.delivery().result() {
-                warn!("job has no result: {problem}");
+                log_text!(warn, job, "job has no result: {problem}");
             }
             #[cfg(feature = "opentelemetry")]
             crate::trace_context::end_attempt(&span, &settlement);
@@ -161,24 +180,26 @@ impl Shared {
         result.unwrap_or_else(|panic| settle(Outcome::Returned(Err(Panic::new(panic).into()))))
     }
 
-    fn log(&self, settlement: &Settlement) {
+    fn log(&self, job: &Envelope, settlement: &Settlement) {
         match settlement {
             Settlement::Completed | Settlement::CompletedByHandler => debug!("job done"),
             Settlement::Retried { after, error, .. } => {
-                warn!(?after, "attempt failed, the job is tried again: {}", Escaped(error))
+                log_text!(warn, job, ?after, "attempt failed, the job is tried again: {}", Escaped(error))
             }
-            Settlement::Deferred { after, reason } => info!(?after, "job deferred: {}", Escaped(reason)),
-            Settlement::LeftToOthers { after, reason } => info!(?after, "job waits for another worker: {reason}"),
+            Settlement::Deferred { after, reason } => log_text!(info, job, ?after, "job deferred: {}", Escaped(reason)),
+            Settlement::LeftToOthers { after, reason } => {
+                log_text!(info, job, ?after, "job waits for another worker: {reason}")
+            }
             Settlement::Split { error } => {
-                warn!("the batch has failed, and its events come again one by one: {}", Escaped(error))
+                log_text!(warn, job, "the batch has failed, and its events come again one by one: {}", Escaped(error))
             }
             Settlement::Released { .. } => {}
             Settlement::Dead(death) => {
                 let reason = Escaped(death.reason_without_payload());
                 match self.worker.dead_letter_copies {
                     // The user does not expect dead letters, and the queue may drop the job.
-                    DeadLetterCopies::Off => warn!("job is given up: {reason}"),
-                    _ => error!("job is a dead letter: {reason}"),
+                    DeadLetterCopies::Off => log_text!(warn, job, "job is given up: {reason}"),
+                    _ => log_text!(error, job, "job is a dead letter: {reason}"),
                 }
             }
         }
@@ -190,7 +211,7 @@ impl Shared {
             // The hook itself may panic, or the future that it returns.
             let call = AssertUnwindSafe(async { hook(dead_letter).await }).catch_unwind();
             if let Err(panic) = call.await.map_err(Panic::new) {
-                error!("the function for dead letters failed: {}", Escaped(&panic.to_string()));
+                log_text!(error, job, "the function for dead letters failed: {}", Escaped(&panic.to_string()));
             }
         }
     }

@@ -87,6 +87,6 @@ impl Drop for Report<'_> {
 /// A panic of the hook would leave the job unsettled.
 fn call_hook(hook: impl FnOnce()) {
     if let Err(panic) = crate::panic::catch(hook) {
-        tracing::error!("the function for attempts has failed: {}", Escaped(&panic.to_string()));
+        tracing::error!(parent: None, "the function for attempts has failed: {}", Escaped(&panic.to_string()));
     }
 }

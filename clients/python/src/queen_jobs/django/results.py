@@ -35,6 +35,8 @@ def get_result(backend: TaskBackend, result_id: object) -> Any:
                 call = payload.get("call", {})
                 using = {"priority": call.get("priority"), "run_after": read_time(call.get("run_after"))}
                 return _describe(task.using(backend=backend.alias, queue_name=queue, **using), job_id, payload, row)
+        if row.get("outcome") == "cancelled" and not row.get("enqueued_at"):
+            raise api.TaskResultDoesNotExist(f"{job_id} was cancelled, and its name and arguments are deleted")
     raise api.TaskResultDoesNotExist(result_id)
 
 
