@@ -746,7 +746,8 @@ CREATE TABLE queen.flow_member (
     added_at   timestamptz NOT NULL,       -- of the member
     kind       bigint NOT NULL,            -- 0 a member, 1 one that has failed, 2 a replay that the flow has not noticed, 3 another
     queue      text COLLATE "C" NOT NULL,
-    outcome    text                        -- how a member that has failed is counted
+    outcome    text,                       -- how a member that has failed is counted
+    is_duplicate boolean NOT NULL          -- as in watched_job
 ) USING heap;
 CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
 CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);

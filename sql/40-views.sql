@@ -650,7 +650,14 @@ SELECT f.flow_id,
        f.consumer_group,
        f.keeps_members,
        f.stops_on_failure,
-       f.stops_on_failure AND f.ended_at IS NULL AND f.cancelled_at IS NULL AND f.dead + f.expired > 0 AS is_stopped
+       f.ended_at IS NULL AND f.cancelled_at IS NULL AND EXISTS (
+           WITH RECURSIVE nested(flow_id, has_failed) AS (
+               SELECT f.flow_id, f.stops_on_failure AND f.dead + f.expired > 0
+                UNION ALL
+               SELECT c.flow_id, c.stops_on_failure AND c.dead + c.expired > 0
+                 FROM nested n, LATERAL (SELECT k.flow_id, k.stops_on_failure, k.dead, k.expired FROM queen.flow k
+                                          WHERE k.parent_id = n.flow_id AND k.ended_at IS NULL AND k.cancelled_at IS NULL OFFSET 0) c)
+           SELECT FROM nested WHERE has_failed) AS is_stopped
   FROM queen.flow f
   LEFT JOIN LATERAL (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = f.flow_id AND f.ended_at IS NULL) m(unfinished) ON true
  WHERE f.tenant = (SELECT queen.current_tenant());
@@ -674,7 +681,7 @@ COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted afte
 COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
 COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
 COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
-COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member.';
+COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 GRANT SELECT ON queen.flows TO queen_viewer, queen_sidecar;
 
 CREATE VIEW queen.workers WITH (security_barrier) AS

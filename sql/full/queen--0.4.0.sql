@@ -1355,7 +1355,8 @@ CREATE TABLE queen.flow_member (
     added_at   timestamptz NOT NULL,       -- of the member
     kind       bigint NOT NULL,            -- 0 a member, 1 one that has failed, 2 a replay that the flow has not noticed, 3 another
     queue      text COLLATE "C" NOT NULL,
-    outcome    text                        -- how a member that has failed is counted
+    outcome    text,                       -- how a member that has failed is counted
+    is_duplicate boolean NOT NULL          -- as in watched_job
 ) USING heap;
 CREATE INDEX flow_member_flow_idx ON queen.flow_member (flow_id, kind, added_at);
 CREATE INDEX flow_member_queue_idx ON queen.flow_member (tenant, queue, message_id);
@@ -3114,13 +3115,15 @@ REVOKE ALL ON FUNCTION queen.ack_with_result(uuid, text, text) FROM PUBLIC;
 
 -- Cancels a flow whole: its last job, its unfinished members, and the flows among them. It then takes no more members.
 --
--- Members are cancelled as by queen.cancel, for all groups that the flow waits for.
+-- Members are cancelled as by queen.cancel, for all groups that the flow waits for. Only a flow that keeps its members knows
+-- their replays and older dead letters.
 --
 -- Arguments:
 --   flow_id  As in queen.flow_members.
 -- Result: {"cancelled", "left"}. A job counts once for each group. left counts those that go on, and a WARNING names them:
 --         - ordered: they are in an ordered partition.
 --         - busy: another transaction is changing them. Call again.
+--         - dead: they are dead letters, which run if somebody replays them. Discard them.
 --         - duplicate: their push was a duplicate, so the job is also somebody else's.
 --         - noGroup: no group of the flow reads them yet.
 -- Errors: 22023 (there is no such flow).
@@ -3171,6 +3174,7 @@ REVOKE ALL ON FUNCTION queen.configure_flow(uuid, boolean, boolean) FROM PUBLIC;
 
 -- Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
 --
+-- It shows the present, so a later replay or seek changes it, although the counts of a finished flow stay.
 -- The list lasts for seven days after the flow's end, and for as long as its last job is unfinished or an open dead letter.
 --
 -- Arguments:
@@ -10941,7 +10945,14 @@ SELECT f.flow_id,
        f.consumer_group,
        f.keeps_members,
        f.stops_on_failure,
-       f.stops_on_failure AND f.ended_at IS NULL AND f.cancelled_at IS NULL AND f.dead + f.expired > 0 AS is_stopped
+       f.ended_at IS NULL AND f.cancelled_at IS NULL AND EXISTS (
+           WITH RECURSIVE nested(flow_id, has_failed) AS (
+               SELECT f.flow_id, f.stops_on_failure AND f.dead + f.expired > 0
+                UNION ALL
+               SELECT c.flow_id, c.stops_on_failure AND c.dead + c.expired > 0
+                 FROM nested n, LATERAL (SELECT k.flow_id, k.stops_on_failure, k.dead, k.expired FROM queen.flow k
+                                          WHERE k.parent_id = n.flow_id AND k.ended_at IS NULL AND k.cancelled_at IS NULL OFFSET 0) c)
+           SELECT FROM nested WHERE has_failed) AS is_stopped
   FROM queen.flow f
   LEFT JOIN LATERAL (SELECT count(*) FROM queen.watched_job w WHERE w.watcher = f.flow_id AND f.ended_at IS NULL) m(unfinished) ON true
  WHERE f.tenant = (SELECT queen.current_tenant());
@@ -10965,7 +10976,7 @@ COMMENT ON COLUMN queen.flows.ended_at IS 'When its last member was counted afte
 COMMENT ON COLUMN queen.flows.consumer_group IS 'The group that must settle its members. NULL means all that read them.';
 COMMENT ON COLUMN queen.flows.keeps_members IS 'As set by configure_flow.';
 COMMENT ON COLUMN queen.flows.stops_on_failure IS 'As set by configure_flow.';
-COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member.';
+COMMENT ON COLUMN queen.flows.is_stopped IS 'Whether its last job waits for the replay of a member, also of a flow within it.';
 
 CREATE VIEW queen.workers WITH (security_barrier) AS
 SELECT DISTINCT ON (w.name, w.consumer_group)

@@ -104,7 +104,7 @@ pub static LAYOUTS: [Layout; 34] = [
     ),
     layout(
         c"flow_member",
-        &[UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT],
+        &[UUID, UUID, UUID, UUID, TIME, INT8, TEXT, TEXT, BOOL],
         &[c"flow_member_flow_idx", c"flow_member_queue_idx"],
     ),
     layout(

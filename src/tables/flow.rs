@@ -2,7 +2,6 @@
 //! the flow conflicts with that lock.
 
 use crate::pg::spi::{self, Prepared, uuid};
-use crate::tables::flow_turn::Counting;
 use crate::tables::flow_wait;
 use queen_core::id;
 use std::collections::HashSet;
@@ -137,12 +136,11 @@ pub fn close(flow_id: u128) {
 }
 
 /// Drops the last job of a flow that this transaction counts, because a member has failed for good.
-pub fn give_up(flow: &Counting) {
+pub fn give_up(tenant: u128, flow_id: u128) {
     let statement = "UPDATE queen.flow SET cancelled_by = 'queen', cancelled_at = clock_timestamp(), payload = NULL, headers = NULL \
         WHERE flow_id = $1 RETURNING queue";
-    let queue =
-        spi::query("cancelling a flow", statement, &[uuid(flow.flow_id).into()], |row| row[1].value::<String>());
-    queue.iter().flatten().for_each(|queue| flow_wait::wake_for(flow.tenant, queue, [flow.flow_id]));
+    let queue = spi::query("cancelling a flow", statement, &[uuid(flow_id).into()], |row| row[1].value::<String>());
+    queue.iter().flatten().for_each(|queue| flow_wait::wake_for(tenant, queue, [flow_id]));
 }
 
 /// Lets the next count begin at once.

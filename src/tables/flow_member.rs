@@ -34,14 +34,25 @@ pub struct Listed {
     pub kind: Kind,
     pub queue: String,
     pub outcome: Option<Outcome>,
+    pub is_duplicate: bool,
 }
 
 impl Listed {
-    fn values(&self) -> [Value<'_>; 8] {
+    fn values(&self) -> [Value<'_>; 9] {
         let [flow_id, member_id, message_id, tenant] =
             [self.flow_id, self.member_id, self.message_id, self.tenant].map(Value::Uuid);
         let (kind, outcome) = (Value::Int8(self.kind as i64), Value::opt_text(self.outcome.map(Outcome::as_str)));
-        [flow_id, member_id, message_id, tenant, Value::Time(self.added_at), kind, Value::Text(&self.queue), outcome]
+        [
+            flow_id,
+            member_id,
+            message_id,
+            tenant,
+            Value::Time(self.added_at),
+            kind,
+            Value::Text(&self.queue),
+            outcome,
+            Value::Bool(self.is_duplicate),
+        ]
     }
 
     fn read(row: &Row<'_>) -> Self {
@@ -57,6 +68,7 @@ impl Listed {
             kind,
             queue: row.text(6).to_owned(),
             outcome,
+            is_duplicate: row.bool(8),
         }
     }
 }

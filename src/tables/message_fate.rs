@@ -123,6 +123,28 @@ pub fn death(tenant: u128, queue: &str, message_id: u128, group: Option<&str>) -
     Some((Ending { at: number(at), ..outcome.into() }, failure))
 }
 
+/// Returns the queues and the ids of the replays of a message for any group, and of their replays.
+pub fn all_replays(tenant: u128, message_id: u128) -> Vec<(String, u128)> {
+    let statement = "WITH RECURSIVE replay(queue, id) AS (SELECT NULL::text, $2::text UNION \
+            SELECT e.detail ->> 'toQueue', e.detail ->> 'messageId' FROM replay r, LATERAL (SELECT * FROM queen.dlq_event \
+                WHERE detail ? 'messageId' AND detail ->> 'originalMessageId' = r.id \
+                  AND action IN ('moved', 'replay_moved', 'repaired') OFFSET 0) e WHERE e.tenant = $1::uuid) \
+        SELECT json_agg(ARRAY[queue, id::uuid::text]) FROM replay WHERE queue IS NOT NULL AND id IS NOT NULL";
+    let [json] =
+        spi::first_row_now("reading the audit log", statement, &[&id::format(tenant), &id::format(message_id)])
+            .unwrap_or_default();
+    let found: Vec<(String, String)> = json.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+    found.into_iter().filter_map(|(queue, id)| Some((queue, id::parse_canonical(&id)?))).collect()
+}
+
+/// Counts the dead letters of these messages that can still be replayed.
+pub fn open_dead_letters(ids: impl Iterator<Item = u128>) -> usize {
+    let statement = "SELECT count(*) FROM unnest(string_to_array($1, ',')::uuid[]) m(id), \
+        LATERAL (SELECT status FROM queen.dead_letter_record WHERE message_id = m.id OFFSET 0) r WHERE r.status IN ('pending', 'approved')";
+    let ids = ids.map(id::format).collect::<Vec<_>>().join(",");
+    spi::first_row_now("reading dead letters", statement, &[&ids]).and_then(|[count]| number(count)).unwrap_or(0)
+}
+
 /// Returns the message of which this one is a replay.
 pub fn replayed_from(tenant: u128, message_id: u128) -> Option<u128> {
     let statement = "SELECT detail ->> 'originalMessageId' \

@@ -88,7 +88,7 @@ export function incidentScenarios({ address, assert, person, until }) {
             await ada.check("jobs-progress")
 
             // A run hangs, and its schedule skips the next time.
-            sql(`SELECT queen.schedule('sync', 'stock', '0 0 29 2 *', '{"job_type": "sync_stock"}', skip_if_unfinished => true)`)
+            sql(`SELECT queen.schedule('sync', 'stock', '0 0 29 2 *', '{"job_type": "sync_stock"}', headers => '{"x-skip-if-unfinished": true}')`)
             for (const fired of ["last_run_at IS NOT NULL", "skipped_runs > 0"]) {
                 sql("UPDATE queen.timer SET next_run_at = now(), due_at = now() WHERE queue = 'sync'")
                 await until(() => sql("CALL queen.run_timers()", `SELECT ${fired} FROM queen.timer WHERE queue = 'sync'`).endsWith("t"), "the schedule does not run")

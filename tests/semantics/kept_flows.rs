@@ -74,7 +74,7 @@ async fn kept_results_stay_encrypted_and_go_with_their_queue() {
     assert_eq!(db.rows("SELECT k::text LIKE '%123456789%' FROM queen.kept_outcome k").await, "f");
     db.run("SELECT queen.drop_queue('q')").await;
     let lost = db.rows(&format!("SELECT outcome, result, result_error FROM queen.flow_members({flow})")).await;
-    assert_eq!(lost, "completed|~|its queue or its group was dropped");
+    assert_eq!(lost, "completed|~|the result was deleted with its message");
 }
 
 #[queen_tests::on_both_engines]
@@ -162,6 +162,7 @@ async fn a_cancel_reaches_members_in_each_state_and_nested_flows_but_nobody_else
 #[tokio::test]
 async fn a_cancel_names_the_members_of_an_ordered_partition() {
     let db = Db::new().await;
+    db.configure("q", r#"{"parallel": "none"}"#).await;
     let flow = db.flow_with("keep_members", 2).await;
     assert_eq!(db.cancel_whole(&flow).await, r#"1|{"ordered": 2}"#);
 }
@@ -193,4 +194,80 @@ async fn parked_flows_are_left_alone_until_their_members_can_end() {
     db.settle_next("completed").await;
     db.run("SELECT queen.cancel('q', (SELECT message_id FROM queen.timers WHERE queue = 'q' LIMIT 1))").await;
     assert_eq!(looked_at().await, "2|2");
+}
+
+#[tokio::test]
+async fn a_chain_shows_its_stop_at_its_end_and_its_cancel_names_the_dead_letter() {
+    let db = Db::new().await;
+    let mail = db.flow_with("stop_on_failure", 0).await;
+    let ship = db.open_flow(&format!(", parent => {mail}")).await;
+    db.run(&format!("SELECT queen.configure_flow({ship}, stop_on_failure => true)")).await;
+    db.add_member(&ship, "").await;
+    db.settle_next("dlq").await;
+    db.last_jobs().await;
+    assert_eq!(db.rows("SELECT is_stopped FROM queen.flows").await, "t\nt");
+    assert_eq!(db.cancel_whole(&mail).await, r#"2|{"dead": 1}"#);
+}
+
+#[tokio::test]
+async fn the_replay_of_somebody_elses_job_is_kept_but_not_cancelled() {
+    for is_replayed_first in [false, true] {
+        let db = Db::new().await;
+        db.push("q", "shared").await;
+        db.settle_next("dlq").await;
+        let flow = db.flow_with("stop_on_failure", 0).await;
+        if is_replayed_first {
+            db.replay_open().await;
+        }
+        db.add_member(&flow, ", transaction_id => 'shared'").await;
+        db.last_jobs().await;
+        db.replay_open().await;
+        db.last_jobs().await;
+        assert_eq!(db.cancel_whole(&flow).await, r#"1|{"duplicate": 1}"#);
+        db.return_next(7).await;
+        db.delete_all_messages().await;
+        assert_eq!(db.members_of(&flow).await, "completed 7");
+    }
+}
+
+#[tokio::test]
+async fn a_cancel_finds_a_member_after_a_seek_and_in_a_queue_without_its_group() {
+    for (chance, answer) in [
+        ("seek('q', 'g', to_timestamp => '-infinity')", r#"2|{"dead": 1}"#),
+        ("dlq_move_v1(id, 'other') FROM queen.dlq()", "2|{}"),
+    ] {
+        let db = Db::new().await;
+        let flow = db.open_flow(", consumer_group => 'g'").await;
+        db.run(&format!("SELECT queen.configure_flow({flow}, true), queen.declare_jobs('other', 'z')")).await;
+        db.add_member(&flow, "").await;
+        db.settle_next("dlq").await;
+        db.last_jobs().await;
+        db.run(&format!("SELECT queen.{chance}")).await;
+        assert_eq!(db.cancel_whole(&flow).await, answer);
+    }
+}
+
+#[tokio::test]
+async fn one_replay_serves_two_groups_and_a_cancel_finds_the_replays_of_both() {
+    let db = Db::new().await;
+    let in_both = async |queue: &str, status: &str| {
+        let pop = format!("unnest('{{g,h}}'::text[]) name, queen.pop('{queue}', name, subscription_mode => 'all')");
+        db.rows(&format!(
+            "SELECT count(queen.ack(partition_id, transaction_id, '{status}', name, lease_id)) FROM {pop}"
+        ))
+        .await
+    };
+    let flow = db.flow_with("stop_on_failure", 1).await;
+    in_both("q", "dlq").await;
+    db.last_jobs().await;
+    db.run("SELECT queen.dlq_move_v1(id) FROM queen.dlq('q', 'g')").await;
+    db.run("SELECT queen.dlq_discard(ARRAY(SELECT id FROM queen.dlq()), 'test', 'n')").await;
+    assert_eq!(db.last_jobs().await, "");
+    in_both("q", "completed").await;
+    assert_eq!(db.last_jobs().await, "1 completed, 1 total");
+
+    assert_eq!(in_both("last", "dlq").await, "2");
+    db.replay_open().await;
+    assert_eq!(db.cancel_whole(&flow).await, "4|{}");
+    assert_eq!(in_both("last", "completed").await, "0");
 }

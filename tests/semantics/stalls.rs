@@ -45,7 +45,8 @@ async fn a_long_job_is_a_stall_unless_it_reports_progress_or_is_paused() {
 #[queen_tests::on_both_engines]
 async fn a_hanging_run_stalls_its_schedule_although_other_jobs_end() {
     let (db, clock) = Db::with_clock().await;
-    db.run("SELECT queen.schedule('q', 'sync', '* * * * *', '1', skip_if_unfinished => true)").await;
+    db.run(r#"SELECT queen.schedule('q', 'sync', '* * * * *', '1', headers => '{"x-skip-if-unfinished": true}')"#)
+        .await;
     clock.advance(Duration::from_secs(61));
     db.run("CALL queen.run_timers()").await;
     assert_ne!(db.pop(&format!("{POP}, lease_seconds => 86400")).await.ids, "");

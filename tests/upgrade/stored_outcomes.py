@@ -72,6 +72,7 @@ def fill_kept_flow(db, facts):
         db.rows("SELECT queen.seal_flow(%s::uuid)", flow)
         cancelled = str(db.one("SELECT queen.configure_flow(queen.open_flow('last', '0'), keep_members => true)"))
         db.rows("SELECT queen.push_to_flow(%s::uuid, 'steps', '1')", cancelled)
+        db.rows("SELECT queen.push_to_flow(%s::uuid, 'steps', '1', transaction_id => 'done')", cancelled)
         db.rows("SELECT queen.cancel_flow(%s::uuid)", cancelled)
         db.run_timers_until(
             "SELECT bool_or(is_stopped) AND sum(unfinished) = 0 AND count(ended_at) = 1 FROM queen.flows"

@@ -1,5 +1,6 @@
 -- Returns what became of each member of a flow with the option keep_members, in the order in which they were added.
 --
+-- It shows the present, so a later replay or seek changes it, although the counts of a finished flow stay.
 -- The list lasts for seven days after the flow's end, and for as long as its last job is unfinished or an open dead letter.
 --
 -- Arguments:

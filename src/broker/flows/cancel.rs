@@ -1,7 +1,7 @@
 //! Cancels a flow whole: its last job, its members for all their groups, and the flows among them.
 
 use crate::broker::groups::subscribe;
-use crate::broker::outcomes::job_id::{self, Job, Replacements};
+
 use crate::broker::outcomes::watch::Lookout;
 use crate::broker::position::ConsumerRows;
 use crate::broker::position::progress::State;
@@ -16,7 +16,7 @@ use crate::settings;
 use crate::tables::flow::{self, Found};
 use crate::tables::flow_member::{self, Kind};
 use crate::tables::subscription::{self, QUEUE_MODE};
-use crate::tables::{dlq_event, flow_wait, queue, timer_selection, watched_job};
+use crate::tables::{dlq_event, flow_wait, message_fate, queue, timer_selection, watched_job};
 use queen_core::id;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,13 +66,10 @@ impl Cancellation<'_> {
             if flow::cancel(tenant, &queue, Some(flow_id)) {
                 self.tally.changed += 1;
             } else {
-                let add = |job: &Job| {
-                    self.add(job.queue.clone(), None, job.message_id);
-                    Ok(())
-                };
-                job_id::resolve(tables, &Job::new(tenant, &queue, flow_id, None), Replacements::Ignore, add, |()| {
-                    true
-                })?;
+                self.add(queue.clone(), None, flow_id);
+                message_fate::all_replays(tenant, flow_id)
+                    .into_iter()
+                    .for_each(|(queue, replay)| self.add(queue, None, replay));
             }
             flow_wait::wake_for(tenant, &queue, [flow_id]);
             flow_wait::wake(tables, flow_id);
@@ -83,8 +80,22 @@ impl Cancellation<'_> {
                     self.add(job.queue, job.group, job.message_id);
                 }
             }
-            for (_, replay) in flow_member::of_flow(tables, flow_id, Kind::NewReplay..=Kind::Replay, usize::MAX) {
-                self.add(replay.queue, group.clone(), replay.message_id);
+            // A seek can have given a failed member another chance.
+            for (_, one) in flow_member::of_flow(tables, flow_id, Kind::Failed..=Kind::Replay, usize::MAX) {
+                if !one.is_duplicate {
+                    // The queue of a replay may lack the flow's group.
+                    let there = queue::find(tables, tenant, &one.queue)?;
+                    let exists = |name: &String| {
+                        there.as_ref().is_some_and(|queue| subscription::find(tables, queue.qid, name).is_some())
+                    };
+                    self.add(
+                        one.queue,
+                        group.clone().filter(|name| one.kind == Kind::Failed || exists(name)),
+                        one.message_id,
+                    );
+                } else if one.kind == Kind::NewReplay {
+                    self.shared.insert(one.member_id);
+                }
             }
             flows.extend(flow::open_children(flow_id).into_iter().filter_map(|child| flow::find(tenant, child)));
         }
@@ -99,6 +110,7 @@ impl Cancellation<'_> {
             // Timers come first, so that one that fires meanwhile is found in its partition.
             self.tally.changed += timer_selection::cancel(&queue, &Vec::from_iter(ids.iter().copied()));
             self.tally.leave(Reason::Busy, flow::not_stored_yet(ids.iter().copied()).len());
+            self.tally.leave(Reason::Dead, message_fate::open_dead_letters(ids.iter().copied()));
             self.find_unsettled(&queue, group.as_deref(), &ids, &mut offsets)?;
         }
         self.tally.leave(Reason::Duplicate, self.shared.len());

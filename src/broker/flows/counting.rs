@@ -92,7 +92,7 @@ fn count_one(tables: &Tables, flow: &mut Counting, parking: Parking, began: i64)
     let wasted = (clock::steady() - began).min(MAX_WASTED) * (looked_at - ended) / looked_at.max(1);
     flow_turn::write_counts(flow, now + pause_after(wasted).max(rest));
     if verdict == Verdict::GiveUp {
-        flow::give_up(flow);
+        flow::give_up(flow.tenant, flow.flow_id);
     }
     if verdict != Verdict::Wait {
         end_if_empty(tables, flow);

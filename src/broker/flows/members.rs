@@ -5,6 +5,7 @@ use crate::broker::outcomes::job_id::Job;
 use crate::broker::outcomes::watch::Fate;
 use crate::broker::produce::flows;
 use crate::error::{ErrorKind, Result, error};
+use crate::pg::clock;
 use crate::pg::memory_context::TemporaryContext;
 use crate::pg::row::Tid;
 use crate::pg::table::Tables;
@@ -115,7 +116,7 @@ fn uncount(tables: &Tables, flow: &mut Counting, (tid, member): (Tid, Listed)) {
     let (queue, group) = (member.queue.clone(), flow.group.clone());
     watched_job::insert(
         tables,
-        &Watched { watcher: flow_id, message_id, tenant, is_duplicate: false, queue, group, outcome },
+        &Watched { watcher: flow_id, message_id, tenant, is_duplicate: member.is_duplicate, queue, group, outcome },
     );
     flow_member::update(tables, tid, &Listed { kind: Kind::Member, outcome: None, ..member });
 }
@@ -139,7 +140,11 @@ pub(super) fn judge_end(tables: &Tables, flow: &mut Counting) -> Verdict {
     if flow.counts.has(|outcome| outcome != Outcome::Completed && !outcome.is_death()) {
         return Verdict::GiveUp;
     }
-    for (tid, member) in flow_member::of_flow(tables, flow.flow_id, Kind::Failed..=Kind::Failed, MAX_FAILED) {
+    let mut failed = flow_member::of_flow(tables, flow.flow_id, Kind::Failed..=Kind::Failed, usize::MAX);
+    // Each turn begins elsewhere.
+    let first = clock::now() as usize % failed.len().max(1);
+    failed.rotate_left(first);
+    for (tid, member) in failed.into_iter().take(MAX_FAILED) {
         let job = Job::new(member.tenant, &member.queue, member.message_id, flow.group.as_deref());
         let Ok(report) = job_outcome::of(tables, &job, Question::OF_FLOW) else { continue };
         if !matches!(report.stage, Stage::Unknown) && !report.outcome().is_some_and(Outcome::is_death) {

@@ -3,7 +3,6 @@
 mod empty_partitions;
 pub mod erase;
 pub mod losses;
-mod old_ids;
 mod old_records;
 pub mod retention;
 pub mod round;

@@ -158,6 +158,20 @@ pub fn of(tables: &Tables, asked: &Job, question: Question) -> Result<Report> {
         Ok((false, worst.unwrap_or_default()))
     };
     let (_, mut report) = job_id::resolve(tables, asked, question.replacements, visit, |&(may_go_on, _)| may_go_on)?;
+    // For a flow, it is enough that the group has got the replay of another group's dead letter.
+    if question.groups != Groups::Usual && asked.group.is_some() && report.outcome().is_some_and(Outcome::is_death) {
+        for (_, message_id) in message_fate::all_replays(asked.tenant, asked.message_id)
+            .into_iter()
+            .filter(|(queue, _)| *queue == asked.queue)
+        {
+            let other = Job { message_id, ..asked.clone() }.report(tables)?;
+            let is_open = matches!(other.stage, Stage::Waiting | Stage::Running) && !other.is_unread;
+            if other.outcome() == Some(Outcome::Completed) || (is_open && report.outcome() != Some(Outcome::Completed))
+            {
+                report = other;
+            }
+        }
+    }
     redacting.iter().for_each(|queue| report.redact(queue));
     Ok(report)
 }

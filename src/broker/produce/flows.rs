@@ -8,6 +8,7 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::flow::{self, Kept, LastJob, Options, Settings};
 use crate::tables::flow_member::{self, Kind, Listed};
+use crate::tables::message_fate;
 use crate::tables::watched_job::{self, Watched};
 use crate::tables::{partition, queue};
 use queen_core::id;
@@ -117,10 +118,16 @@ impl Joined {
                 tenant,
                 added_at: next_time(),
                 kind: Kind::Member,
+                is_duplicate: job.is_duplicate,
                 queue: job.queue,
                 outcome: None,
             };
             flow_member::insert(tables, &listed);
+            if listed.is_duplicate {
+                for (queue, message_id) in message_fate::all_replays(tenant, message_id) {
+                    flow_member::insert(tables, &Listed { queue, message_id, kind: Kind::Replay, ..listed });
+                }
+            }
         }
     }
 }

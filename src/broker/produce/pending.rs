@@ -379,6 +379,6 @@ fn lead_to_original(tables: &Tables, push: &Push<'_>, dropped: u128, original: u
     watched_job::follow_original(tables, push.tenant, &push.queue, dropped, original);
     for (tid, member) in flow_member::of_message(tables, push.tenant, &push.queue, dropped) {
         let member_id = if is_returned { member.member_id } else { original };
-        flow_member::update(tables, tid, &Listed { member_id, message_id: original, ..member });
+        flow_member::update(tables, tid, &Listed { member_id, message_id: original, is_duplicate: true, ..member });
     }
 }

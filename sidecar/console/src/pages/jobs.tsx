@@ -64,7 +64,7 @@ function Ended({ queue }: { queue?: string }) {
     return <>
         <Show loaded={loaded}>{({ messages }) => messages.length > 0 ? <MessageTable key={loaded.page} messages={messages} filter={{ queue }} /> : <p class="empty">Nothing was found so far.</p>}</Show>
         <Pager of={loaded} />
-        <p class="quiet">All groups have settled these jobs. Failed ones are <Link to={{ page: "dead-letters", params: { queue } }}>dead letters</Link>.</p>
+        <p class="quiet">Jobs that have failed are <Link to={{ page: "dead-letters", params: { queue } }}>dead letters</Link>.</p>
     </>
 }
 
@@ -113,7 +113,7 @@ function JobList({ state, filter, changed }: { state: List; filter: JobFilter; c
                 </tr>)}</tbody>
             </table>}</Show>
         <Pager of={loaded} />
-        {(filter.job || filter.text) && <p class="quiet">The filter cannot find redacted values. In a queue that redacts, it finds types only if <code>redactionAllow</code> has <code>$.job_type</code>.</p>}
+        {(filter.job || filter.text) && <p class="quiet">The search cannot find redacted values. That can be the type of a job, too.</p>}
         {filter.text && <p class="quiet"><Link to={{ page: "search", params: { queue: filter.queue, text: filter.text } }}>Search the jobs that have ended, too</Link></p>}
         {readOnlyReason() && <p class="quiet">{readOnlyReason()}</p>}
     </>

@@ -13,7 +13,7 @@ import { Pager } from "./pager.tsx"
 
 export const viewOfFlow = (flow: string): View => ({ page: "jobs", params: { show: "flows", flow } })
 
-const LEFT: Record<string, string> = { ordered: "in an ordered partition", busy: "that another transaction is changing", duplicate: "that others have pushed, too", noGroup: "that its group does not read" }
+const LEFT: Record<string, string> = { dead: "among the dead letters", ordered: "in an ordered partition", busy: "that another transaction is changing", duplicate: "that others have pushed, too", noGroup: "that its group does not read" }
 
 /** Lists the flows whose last job is for `queue`, or the one with this id. */
 export function Flows({ queue, id }: { queue?: string; id?: string }) {

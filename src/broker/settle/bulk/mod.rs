@@ -38,6 +38,7 @@ pub enum Reason {
     Running,
     AlreadyDue,
     Duplicate,
+    Dead,
 }
 
 #[derive(Default)]

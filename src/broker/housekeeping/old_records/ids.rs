@@ -1,6 +1,6 @@
 //! Deletes the records that last as long as a job does: its other ids, and the members of its flow.
 
-use super::old_records::{Deleted, ENDED_DAYS};
+use super::{Deleted, ENDED_DAYS};
 use crate::broker::inspect::job_outcome::{self, Question, Stage};
 use crate::broker::outcomes::job_id::Job;
 use crate::pg::table::Tables;

@@ -1,7 +1,8 @@
 //! Deletes the records that are kept for a time, for all tenants: entries of `process_once`, traces, parts of the
 //! audit log, and ended flows. The caller holds the lock of maintenance.
 
-use super::old_ids;
+mod ids;
+
 use crate::pg::{spi, transaction};
 use crate::settings;
 use crate::tables::schedule_run;
@@ -23,7 +24,7 @@ impl Deleted {
 
 /// Each deletes one batch.
 pub const KINDS: [fn() -> Deleted; 7] =
-    [processed_messages, traces, audit_log, replay_plans, ended_jobs, old_ids::aliases, old_ids::kept_flows];
+    [processed_messages, traces, audit_log, replay_plans, ended_jobs, ids::aliases, ids::kept_flows];
 
 /// Returns the number of deleted rows.
 pub fn delete_all(delete_some: fn() -> Deleted) -> i64 {
@@ -116,7 +117,7 @@ fn replay_plans() -> Deleted {
 }
 
 /// How long flows that have ended, and scheduled jobs that were cancelled, can be looked up.
-pub(super) const ENDED_DAYS: i32 = 7;
+const ENDED_DAYS: i32 = 7;
 
 fn ended_jobs() -> Deleted {
     let rows = [("flow", "ended_at", "AND NOT keeps_members"), ("cancelled_timer", "at", "")].map(|(table, time, only)| {
