@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs the tests of the libraries with the lowest versions that their packages allow, and those of Python also with the newest.
 #   test-library-versions.sh [python] [typescript] [rust] [newest]
-# DATABASE_URL   a superuser's URL of a database on a server with the extension. By default, the script installs the extension
+# DATABASE_URL   a superuser's URL, with ?host=…&port=…, of a server with the extension. By default, the script installs it
 #                and starts a temporary cluster; test-layers.sh lists the variables for that.
 # shellcheck disable=SC2317 # `step` calls the functions
 set -euo pipefail
@@ -34,11 +34,12 @@ enter_copy() {
 
 # test_python VERSION REQUIREMENT...
 test_python() {
-    local python=$PWD/target/python-$1/bin/python
+    local python=$PWD/target/python-$1/bin/python pairs
     local install=("$python" -m pip install -q --root-user-action=ignore)
     scripts/conda.sh "target/python-$1" "python=$1" &&
         "${install[@]}" --editable 'clients/python[test]' && "${install[@]}" --no-warn-conflicts "${@:2}" &&
-        (cd clients/python && DATABASE_URL=$(new_database) "$python" -m pytest -q)
+        pairs=$("$python" -c 'import sys, psycopg; print(psycopg.conninfo.make_conninfo(sys.argv[1], options=None))' "$(new_database)") &&
+        (cd clients/python && DATABASE_URL=$pairs "$python" -m pytest -q)
 }
 
 test_typescript() (
@@ -48,8 +49,8 @@ test_typescript() (
     # The SDKs of the tests are compiled with their own version of OpenTelemetry's API.
     npm ci --silent --ignore-scripts && npm run --silent build:tests &&
         npm install --silent --ignore-scripts --no-save --legacy-peer-deps "${lowest[@]}" || exit
-    # These two install the package into other projects.
-    rm build/{builds,examples}.test.js
+    # These install the package into other projects.
+    rm build/{builds,examples,orders}.test.js
     DATABASE_URL=$(new_database) node --test --test-reporter=dot build/*.test.js
 )
 
@@ -62,12 +63,16 @@ test_rust() (
 
 mapfile -t lowest < <(sed -n '/^dependencies/,/^test/p' clients/python/pyproject.toml | grep -o '[^"]*>=[0-9.]*' | sed 's/>=/==/')
 # What belongs to these versions, and the lowest asgiref that Django allows.
-lowest+=('psycopg[binary]' opentelemetry-sdk asgiref==3.8.1)
+lowest+=(psycopg-binary==3.2.1 opentelemetry-sdk asgiref==3.8.1)
 if [ $# = 0 ]; then set -- python typescript rust newest; fi
 for part; do
     case $part in
-    # The first release of that version, because distributions keep early ones, whose asyncio differs.
-    python) step "Python ${versions[0]}.0 with the lowest versions" test_python "${versions[0]}.0" "${lowest[@]}" ;;
+    python)
+        # The first release of that version, because distributions keep early ones, whose asyncio differs. OpenTelemetry's
+        # current packages for psycopg and Django do not work with its lowest API, and the example needs SQLAlchemy 2.0.22.
+        PYTEST_ADDOPTS='-k "not a_tracer_sees and not a_request_to_its_task and not fastapi_project"' \
+            step "Python ${versions[0]}.0 with the lowest versions" test_python "${versions[0]}.0" "${lowest[@]}"
+        ;;
     newest) step "Python ${versions[-1]} with Django 6" test_python "${versions[-1]}" 'django==6.*' ;;
     *) step "$part with the lowest versions" "test_$part" ;;
     esac

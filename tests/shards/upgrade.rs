@@ -11,7 +11,10 @@ const DEFINITIONS: &str = "SELECT md5(string_agg(pg_get_functiondef(oid), '' ORD
 fn released_server() -> Cluster {
     let cluster = Cluster::start();
     cluster.psql(SUPERUSER, &format!("CREATE DATABASE {DATABASE}"));
-    cluster.psql(DATABASE, "CREATE EXTENSION queen VERSION '0.1.0'; CREATE EXTENSION queen_shards VERSION '0.1.0'");
+    // The script of 0.1.0 names an argument `json`, which is a keyword from PostgreSQL 17 on.
+    let is_old = cluster.psql(DATABASE, "SELECT current_setting('server_version_num')::int < 170000") == "t";
+    let version = if is_old { "VERSION '0.1.0'" } else { "VERSION '0.2.0'" };
+    cluster.psql(DATABASE, &format!("CREATE EXTENSION queen {version}; CREATE EXTENSION queen_shards {version}"));
     cluster
 }
 

@@ -12,7 +12,6 @@ from pathlib import Path
 import flask
 import psycopg
 import pytest
-from opentelemetry.instrumentation.psycopg import PsycopgInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -62,6 +61,8 @@ async def test_a_time_limit_says_where_the_function_hung(database, queue, is_asy
 
 
 async def test_a_tracer_sees_a_failed_enqueue_but_no_statement_of_the_worker(database, queue):
+    from opentelemetry.instrumentation.psycopg import PsycopgInstrumentor
+
     provider, exporter, hello = TracerProvider(), InMemorySpanExporter(), job(queue, name="hello")(lambda: None)
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     PsycopgInstrumentor().instrument(tracer_provider=provider)

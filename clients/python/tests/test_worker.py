@@ -270,7 +270,7 @@ async def test_jobs_of_unknown_types_wait_for_a_new_worker(
     def other() -> None: ...
 
     async with running(Worker(other, unknown_jobs_wait=600)):
-        await wait_for(lambda: "no handler yet" in caplog.text)
+        await wait_for(lambda: "given back for 10 s: no handler" in caplog.text)
     async with running(Worker(log.job)):
         await wait_until_settled(database, queue)
     assert log.runs == [(1, 1)]

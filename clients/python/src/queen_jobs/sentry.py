@@ -33,7 +33,7 @@ def _add_processor() -> None:
         is_reported = _report in hooks.after and getattr(hint.get("log_record"), "queen_outcome", None) == "dead"
         return None if is_reported else event
 
-    sentry_sdk.get_global_scope().add_event_processor(drop_second_event)
+    sentry_sdk.Scope.get_global_scope().add_event_processor(drop_second_event)
 
 
 def _name(job: Context) -> None:
