@@ -201,7 +201,7 @@ const scenarios = {
     },
 
     // These come before the scenarios that leave problems behind.
-    ...incidentScenarios({ address, assert, person }),
+    ...incidentScenarios({ address, assert, person, until }),
 
     async "T1 find and stop a failure"(browser) {
         const queue = await failedMessages(7)
