@@ -87,7 +87,7 @@ async fn lists_and_counts_have_each_match_once() {
     let alike = r#"SELECT count(*) FROM unnest('{running,retrying,scheduled}'::text[]) s, queen.jobs(s) j,
                           jsonb_array_elements(queen.list_jobs('{}')::jsonb -> 'jobs') l, (SELECT '"[-0-9]{10}T[^"]*"') t (time)
                     WHERE regexp_replace(queen.job_json(j)::jsonb::text, time, '', 'g')
-                        = regexp_replace((l - 'arguments')::text, time, '', 'g')"#;
+                        = regexp_replace((l - 'arguments' - 'progress')::text, time, '', 'g')"#;
     assert_eq!(db.rows(alike).await, "6");
 
     db.run("SET queen.tenant = '0190aaaa-0000-7000-8000-000000000001'").await;

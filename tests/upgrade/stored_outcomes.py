@@ -54,7 +54,7 @@ def check_outcomes(db, facts):
         expect([{"payload": 1, "headers": headers}], db.pop("last", "g", 5))
 
 
-KEPT_TENANT = "00000000-0000-4000-8000-0000000000f2"
+KEPT_TENANT = "00000000-0000-4000-8000-0000000000f9"
 
 
 def fill_kept_flow(db, facts):
@@ -77,7 +77,7 @@ def fill_kept_flow(db, facts):
         db.run_timers_until(
             "SELECT bool_or(is_stopped) AND sum(unfinished) = 0 AND count(ended_at) = 1 FROM queen.flows"
         )
-        push = "SELECT message_id FROM queen.push('later', '1', delay => '48 years', timer_key => 'k')"
+        push = "SELECT message_id FROM queen.push('later', '1', delay => '9 years', timer_key => 'k')"
         replaced = [str(db.one(push)) for _ in range(3)][:2]
         db.configure("steps", retentionSeconds=1)
         while db.one("SELECT count(*) FROM queen.messages('steps')"):

@@ -7,8 +7,8 @@ from database import Database
 from psycopg.types.json import Jsonb
 
 TENANT = "00000000-0000-4000-8000-0000000000f2"
-# Installation, restore and a step of the clock fill these, and no user's call does.
-LEFT_OUT = ["reserve", "restored_table", "stored_time"]
+# Installation, restore, background work and a step of the clock fill these, and no user's call does.
+LEFT_OUT = ["flow_wait", "group_pace", "reserve", "restored_table", "stored_time"]
 
 
 def keep(db, worker, *, is_start):
@@ -24,6 +24,11 @@ def fill_undumped(db, facts):
         db.configure("limited", rateLimit=1, ratePeriodSeconds=3600)
         resting = str(db.push("limited", "Default", "resting", 1)["message_id"])
         db.push("limited", "Default", "over the limit", 2)
+        if db.has("refuse_job"):
+            db.push("unknown", "Default", "fax", 1)
+            lease = db.pop("unknown", "g")[0]["lease_id"]
+            db.rows("SELECT queen.refuse_job(%s, 'fax', 'old', 'fax', '1 day')", lease)
+            db.rows("SELECT queen.nack(%s, 'fax', status => 'release', delay => '6 days')", lease)
         db.rows("SELECT queen.nack(%s, 'resting', 'later', delay => '6 days')", db.pop("limited", "g")[0]["lease_id"])
 
         for _ in range(2):
