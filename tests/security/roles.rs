@@ -179,6 +179,8 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("added_columns", "", &nobody),
         call("note_restore", "", &nobody),
         call("hold_reason", "", &nobody),
+        call("cancel_after", "0", &nobody),
+        call("resolve_job", "'r', gen_random_uuid()", &nobody),
         call("begin_background_work", "", &nobody),
         call("background_problems", "", &nobody),
         call("needed_keys", "", &nobody),
@@ -524,6 +526,7 @@ async fn a_standby_answers_functions_that_only_read_and_refuses_the_others() {
         let only_reads = allowed_roles.contains(&VIEWER)
             || ["wait", "wait_any", "wait_changes", "due_json", "decode_segment", "dlq_effect", "dlq_selected"]
                 .contains(&name)
+            || name == "job_setup"
             || name.starts_with("has_");
         let response = try_rows(&client, &sql).await;
         if only_reads {
