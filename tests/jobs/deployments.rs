@@ -134,14 +134,14 @@ async fn a_worker_without_the_role_queen_admin_runs_until_empty_and_sets_no_rate
 async fn a_failed_question_makes_no_dead_letter_and_no_empty_queue() {
     let db = Database::new().await;
     db.session
-        .run("ALTER FUNCTION queen.has_handler RENAME TO no_handler; ALTER FUNCTION queen.has_work RENAME TO no_work")
+        .run("ALTER FUNCTION queen.refuse_job RENAME TO no_refusal; ALTER FUNCTION queen.has_work RENAME TO no_work")
         .await;
     enqueue(&db.pool, &Export {}).await.unwrap();
     let worker = worker().until_empty();
     let stats = worker.stats();
     let worker = Running::start(worker, db.pool.clone());
     wait_for("two attempts", async || stats.ended(AttemptResult::Deferred) >= 2).await;
-    db.session.run("ALTER FUNCTION queen.no_handler RENAME TO has_handler").await;
+    db.session.run("ALTER FUNCTION queen.no_refusal RENAME TO refuse_job").await;
     db.session.wait_for(SETTLED).await;
     // Only a worker that has gone on runs this job.
     tokio::time::sleep(Duration::from_secs(1)).await;
