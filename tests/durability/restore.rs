@@ -276,7 +276,7 @@ async fn hold_ends_without_the_tables_that_an_older_release_lacks() {
     let cluster = shared_cluster();
     let source = source(cluster).await;
     let added = [
-        "early_loss|event_type|first_poll|group_replay|missed_count|start_offset",
+        "early_loss|event_type|first_poll|flow_member|group_replay|job_alias|kept_outcome|missed_count|start_offset",
         "actor_name|cancelled_timer|flow|job_value|outcome|schedule_run|watched_job",
         "compatible_release|first_wait|version_history",
         "count_history|delivery|parallel_cursor|timer",
