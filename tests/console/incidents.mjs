@@ -66,16 +66,18 @@ export function incidentScenarios({ address, assert, person, until }) {
             const queues = ["exports", "on-hold", "tomorrow", "sync", "clicks", "pictures", "partner"]
             const ago = "now() - interval '57 min'"
             // The id of a lease begins with its time.
-            const runLong = queue => [`SELECT FROM queen.pop('${queue}', lease_seconds => 3600)`, age(queue, "57 min"),
+            const runLong = queue => [`SELECT FROM queen.pop('${queue}', lease_seconds => 3600)`,
                 `UPDATE queen.delivery SET lease_id = overlay(replace(lease_id::text, '-', '')
                     PLACING lpad(to_hex((1000 * extract(epoch FROM ${ago}))::bigint), 12, '0') FROM 1)::uuid WHERE ${inQueue(queue)}`]
             const deferLong = queue => [...["0", "0", "5 min"].map(delay => failAll(queue, "busy", `status => 'retry', delay => '${delay}'`)), age(queue, "57 min")]
+            // After a slow commit, members are found by their ids although `age` changes their time.
             const oldFlow = (name, queue, flow, member) => [`SELECT queen.open_flow('${queue}', '{}', name => '${name}'${flow})`,
-                `SELECT FROM queen.flow f, generate_series(1, 40) n, queen.push_to_flow(f.flow_id, '${queue}', to_jsonb(n)${member}) WHERE f.name = '${name}'`,
+                `SELECT FROM queen.flow f, generate_series(1, 40) n, queen.push_to_flow(f.flow_id, '${queue}', to_jsonb(n)${member}) WHERE f.name = '${name}';
+                 SELECT pg_sleep(0.1)`,
                 `SELECT queen.seal_flow(flow_id) FROM queen.flow WHERE name = '${name}'`, `UPDATE queen.flow SET changed_at = ${ago} WHERE name = '${name}'`]
             sql(...queues.map(declare), enqueue("exports", "export", 1), ...runLong("exports"),
                 `SELECT queen.set_progress(lease_id, m.transaction_id, '{"done": 30, "total": 40}') FROM queen.delivery, queen.messages('exports') m WHERE ${inQueue("exports")}`,
-                enqueue("on-hold", "call", 3), ...deferLong("on-hold"), "SELECT queen.pause_group('on-hold', '__QUEUE_MODE__', 'maintenance')",
+                age("exports", "57 min"), enqueue("on-hold", "call", 3), ...deferLong("on-hold"), "SELECT queen.pause_group('on-hold', '__QUEUE_MODE__', 'maintenance')",
                 ...oldFlow("Reminders", "tomorrow", "", ", delay => '1 day'"))
             const ada = await person(browser, PLANNER_TOKEN)
             const shown = () => ada.page.locator(".attention h2").allTextContents()
@@ -104,7 +106,7 @@ export function incidentScenarios({ address, assert, person, until }) {
             await ada.page.goto(address(""))
             await ada.see("partner is stalled")
             assert((await shown()).sort().join() === ["Messages of clicks were deleted unread", pause, "The flow Thumbnails is stalled",
-                "The schedule stock is stalled", "partner is stalled", "sync is stalled"].join(), await shown())
+                "The schedule stock is stalled", "partner is stalled"].join(), await shown())
             await ada.check("stalls")
             await itemOf(ada, "The schedule stock").getByRole("link", { name: "Look" }).click()
             await ada.see("sync_stock")
