@@ -156,7 +156,7 @@ async fn a_worker_of_queuey_lets_jobs_wait_that_it_cannot_run() {
     let worker = tokio::spawn(worker.run());
     db.session.wait_for("SELECT count(*) = 3 FROM queen.jobs('retrying')").await;
     // The wait begins at the first refusal, however old a job is.
-    db.session.run("UPDATE queen.refused_job SET at = at - interval '2 hours' WHERE at_offset = 2").await;
+    db.session.run("UPDATE queen.refused_job SET first_at = at - interval '2 hours' WHERE at_offset = 2").await;
     db.session.wait_for(&format!("SELECT count(*) > 0 FROM queen.dlq('{EMAILS}')")).await;
     stop.shutdown();
     worker.await.unwrap().unwrap();
