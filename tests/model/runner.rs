@@ -54,7 +54,7 @@ impl Report {
             println!("--- steps of seed {seed}\n{}\n--- {}\n", history.trace.join("\n"), failures.join("\n--- "));
         }
         let undecided = usize::from(matches!(ending, Err(Stop::Undecided)));
-        let trace = mask_uuids(&history.trace.join("\n"));
+        let trace = mask_digests(&mask_uuids(&history.trace.join("\n")));
         Self { coverage: std::mem::take(&mut history.coverage), trace, histories: 1, undecided, failures }
     }
 
@@ -72,6 +72,13 @@ impl Report {
         println!("flows have counted {:?}", coverage.flow_outcomes);
         assert!(failures.is_empty(), "QUEEN_MODEL_SEED=<seed> repeats a history:\n{}", failures.join("\n"));
     }
+}
+
+/// The digest of a replay plan depends on ids that PostgreSQL has drawn.
+fn mask_digests(trace: &str) -> String {
+    let mut parts: Vec<&str> = trace.split(r#""digest":""#).collect();
+    parts[1..].iter_mut().for_each(|part| *part = part.trim_start_matches(|c| c != '"'));
+    parts.join(r#""digest":""#)
 }
 
 /// Calls `run` for each seed.

@@ -15,6 +15,7 @@ use crate::tables::{delivery_hint, reserved_partitions};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum number of queues to which one pop subscribes a new group, because each subscription takes two locks, and
 /// PostgreSQL's lock table is small.
@@ -45,9 +46,8 @@ struct Cache {
 
 thread_local! {
     static CACHE: RefCell<Cache> = RefCell::default();
-    /// A counter that rotates which queue a pop tries first. The counter that selects a pop's first queue starts at the
-    /// backend's process id, so that the pops of different sessions begin with different queues.
-    static TURN: Cell<usize> = Cell::new(std::process::id() as usize);
+    /// Rotates the queue that a pop tries first. It starts at a hash of the time, so that sessions begin with different ones.
+    static TURN: Cell<usize> = Cell::new(xxh3_64(&clock::now().to_le_bytes()) as usize);
 }
 
 fn cached(tables: &Tables, key: &Key) -> Option<Rc<Members>> {
