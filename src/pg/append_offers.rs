@@ -30,6 +30,7 @@ use super::commit_durability::{last_commit, level};
 use super::database;
 use super::latch::{backends, my_slot, set_latch, wait_latch};
 use super::row::Lock;
+use crate::pg::area::Shared;
 use pgrx::pg_sys;
 use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
@@ -53,8 +54,8 @@ const STATE: u64 = 7;
 
 /// The shared memory in which a session leaves its messages for another session to store. A session copies its messages
 /// into its `Slot` before it sets the state `WAITING`, and other sessions read the `Slot` only after seeing that state.
-#[repr(C)]
-struct Slot {
+#[derive(Default)]
+pub(super) struct Slot {
     pid: AtomicI64,
     database: AtomicU32,
     /// The `synchronous_commit` of the session that pushed the messages.
@@ -99,50 +100,20 @@ impl Messages {
     }
 }
 
-#[derive(Clone, Copy)]
-struct Shared {
-    /// Number of sessions that are waiting for another session to store their messages.
-    waiting: &'static AtomicU32,
-    /// One word per backend: if the backend waits for another one to store its messages, the state of that request and
-    /// a hash of the target partition, and otherwise 0.
-    heads: &'static [AtomicU64],
-    slots: *const Slot,
-}
-
-static mut AREA: *mut u8 = std::ptr::null_mut();
-
-pub(super) fn size() -> usize {
-    64 + backends() * (8 + std::mem::size_of::<Slot>()) + 64
-}
-
-/// # Safety
-/// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
-pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: `attach` is called once, when PostgreSQL starts, before other code reads `AREA`.
-    unsafe { AREA = area }
-}
-
-fn shared() -> Option<Shared> {
-    // SAFETY: the shared memory at `AREA` contains the number of waiting sessions in its first 64 bytes, then the array
-    // `heads`, and then one `Slot` per backend, starting at a multiple of 64 bytes. The shared memory starts as zeros,
-    // which are valid for all of its fields, and PostgreSQL never unmaps it.
-    unsafe {
-        if AREA.is_null() {
-            return None;
-        }
-        let n = backends();
-        let heads = AREA.add(64);
-        let slots = heads.add((n * 8).next_multiple_of(64));
-        Some(Shared { waiting: &*AREA.cast(), heads: std::slice::from_raw_parts(heads.cast(), n), slots: slots.cast() })
+impl Default for Messages {
+    fn default() -> Self {
+        Self::EMPTY
     }
 }
 
-impl Shared {
-    fn slot(&self, n: usize) -> &Slot {
-        // SAFETY: `n` is the number of a backend, and the shared memory at `slots` contains a `Slot` for each backend.
-        unsafe { &*self.slots.add(n) }
-    }
-}
+// SAFETY: the state in `HEADS` gives the cell to one process at a time.
+unsafe impl Sync for Slot {}
+
+/// The number of offers that nobody has taken.
+pub(super) static WAITING_OFFERS: Shared<AtomicU32> = Shared::new(c"queen waiting offers", || 1);
+/// For each backend, the state of its offer with the [`tag`] of the partition, or 0.
+pub(super) static HEADS: Shared<AtomicU64> = Shared::new(c"queen states of offers", backends);
+pub(super) static SLOTS: Shared<Slot> = Shared::new(c"queen shared appends", backends);
 
 /// Returns a 61-bit hash of a partition's id, leaving the lowest 3 bits zero for the state of a push, such as
 /// `WAITING`. Two partitions can have the same hash, so a waiting push also writes its partition's full id to shared
@@ -169,7 +140,7 @@ pub enum Offer {
 /// withdraws this session's messages, unless a concurrent push has begun to store them, so that a failed push is not
 /// stored later.
 struct PublishedOffer<'s> {
-    shared: &'s Shared,
+    waiting: &'s AtomicU32,
     head: &'s AtomicU64,
     tag: u64,
 }
@@ -184,7 +155,7 @@ impl PublishedOffer<'_> {
     fn withdraw(&self) -> bool {
         let withdrawn = self.head.compare_exchange(self.tag | WAITING, 0, SeqCst, SeqCst).is_ok();
         if withdrawn {
-            self.shared.waiting.fetch_sub(1, SeqCst);
+            self.waiting.fetch_sub(1, SeqCst);
         }
         withdrawn
     }
@@ -210,19 +181,19 @@ impl Drop for PublishedOffer<'_> {
 /// Leaves this session's messages in shared memory, so that the next session to lock the partition can store them, and
 /// waits for the result. `try_lock` tries to lock the partition, but does not wait for the lock.
 pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) -> Offer {
-    let Some(s) = shared() else { return Offer::Wait };
+    let Some(waiting) = WAITING_OFFERS.get(0) else { return Offer::Wait };
     let (n, tag) = (my_slot(), tag(pid));
     // The slot may still have what an earlier process has abandoned.
-    let Some(head) = s.heads.get(n).filter(|head| head.load(SeqCst) == 0) else { return Offer::Wait };
-    let slot = s.slot(n);
+    let Some(head) = HEADS.all().get(n).filter(|head| head.load(SeqCst) == 0) else { return Offer::Wait };
+    let slot = &SLOTS.all()[n];
     // SAFETY: this backend has not published its `Slot` in shared memory yet, so no other backend reads or writes it.
     unsafe { *slot.messages.get() = *messages };
     slot.pid.store(pid, SeqCst);
     slot.database.store(database::current().to_u32(), SeqCst);
     slot.level.store(level(), SeqCst);
     head.store(tag | WAITING, SeqCst);
-    s.waiting.fetch_add(1, SeqCst);
-    let published = PublishedOffer { shared: &s, head, tag };
+    waiting.fetch_add(1, SeqCst);
+    let published = PublishedOffer { waiting, head, tag };
     let until = super::clock::steady() + OFFER_TIMEOUT_MS * 1000;
     let mut locked = false;
     loop {
@@ -276,33 +247,33 @@ thread_local! {
 
 /// Returns whether any message, in any partition, is waiting for another session to store it.
 pub fn any() -> bool {
-    shared().is_some_and(|s| s.waiting.load(SeqCst) > 0)
+    WAITING_OFFERS.get(0).is_some_and(|waiting| waiting.load(SeqCst) > 0)
 }
 
 /// Takes over the messages that other sessions want to append to this partition. The caller's transaction must have
 /// locked the partition, and must be about to commit.
 pub fn take(pid: i64) -> Vec<Taken> {
-    let Some(s) = shared() else { return Vec::new() };
+    let Some(waiting) = WAITING_OFFERS.get(0) else { return Vec::new() };
     let mut taken = Vec::new();
-    if s.waiting.load(SeqCst) == 0 {
+    if waiting.load(SeqCst) == 0 {
         return taken;
     }
     let tag = tag(pid);
-    for (n, head) in s.heads.iter().enumerate() {
+    for (n, head) in HEADS.all().iter().enumerate() {
         if TAKEN_COUNT.get() < MAX_OFFERS_PER_APPEND
             && head.compare_exchange(tag | WAITING, tag | TAKEN, SeqCst, SeqCst).is_ok()
         {
-            let slot = s.slot(n);
+            let slot = &SLOTS.all()[n];
             let is_for_partition =
                 slot.pid.load(SeqCst) == pid && slot.database.load(SeqCst) == database::current().to_u32();
             if !is_for_partition || slot.level.load(SeqCst) > level() {
                 if head.compare_exchange(tag | TAKEN, tag | WAITING, SeqCst, SeqCst).is_err() {
-                    s.waiting.fetch_sub(1, SeqCst);
+                    waiting.fetch_sub(1, SeqCst);
                     head.store(0, SeqCst);
                 }
                 continue;
             }
-            s.waiting.fetch_sub(1, SeqCst);
+            waiting.fetch_sub(1, SeqCst);
             TAKEN_SLOTS.with(|slots| slots[TAKEN_COUNT.replace(TAKEN_COUNT.get() + 1)].set(n));
             // SAFETY: a session copies its messages into its `Slot` before it sets the state `WAITING`, and does not
             // change the `Slot` while another session reads it (state `TAKEN`).
@@ -315,33 +286,31 @@ pub fn take(pid: i64) -> Vec<Taken> {
 impl Taken {
     /// Records the offset of the first message, for the session that has offered it.
     pub fn set_offset(&self, offset: i64) {
-        if let Some(s) = shared() {
-            s.slot(self.slot).offset.store(offset, SeqCst);
-        }
+        SLOTS.all()[self.slot].offset.store(offset, SeqCst);
     }
 }
 
 /// Reports this transaction's commit or rollback to the sessions whose messages it has taken.
 pub(super) fn finish(committed: bool) {
     for at in 0..TAKEN_COUNT.take() {
-        let (Some(s), n) = (shared(), TAKEN_SLOTS.with(|slots| slots[at].get())) else { return };
-        s.slot(n).lsn.store(last_commit(), SeqCst);
+        let n = TAKEN_SLOTS.with(|slots| slots[at].get());
+        SLOTS.all()[n].lsn.store(last_commit(), SeqCst);
         let outcome = if committed { DONE } else { RETURNED };
         let next = |head: u64| Some(if head & STATE == ABANDONED { 0 } else { head & !STATE | outcome });
-        _ = s.heads[n].fetch_update(SeqCst, SeqCst, next);
+        _ = HEADS.all()[n].fetch_update(SeqCst, SeqCst, next);
         set_latch(n);
     }
 }
 
 /// Wakes one waiting producer per partition, after the transaction that had locked these partitions has ended.
 pub fn wake_next(partitions: &[i64]) {
-    let Some(s) = shared() else { return };
-    if s.waiting.load(SeqCst) == 0 {
+    let Some(waiting) = WAITING_OFFERS.get(0) else { return };
+    if waiting.load(SeqCst) == 0 {
         return;
     }
     for &pid in partitions {
         let waiting = tag(pid) | WAITING;
-        if let Some(n) = s.heads.iter().position(|h| h.load(SeqCst) == waiting) {
+        if let Some(n) = HEADS.all().iter().position(|h| h.load(SeqCst) == waiting) {
             set_latch(n);
         }
     }

@@ -17,10 +17,10 @@
 //! Each entry records in both of its 64-bit words how often the ring buffer has wrapped around, so that readers detect
 //! half-written and overwritten entries. Commits write nothing to the log of changed queues until the first session has
 //! started to read it.
-#![allow(unsafe_code)]
 
 use super::database;
 use super::latch::{backends, my_slot, set_latch, wait_latch};
+use crate::pg::area::Shared;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst};
 
 const ENTRIES: u64 = 8192;
@@ -42,14 +42,13 @@ const POLL_MS: i64 = 50;
 
 /// An entry of the change log: a queue that has changed. A change log entry has two 64-bit words, for the database's
 /// oid and the queue's id, whose spare 32 and 16 bits count how often the ring buffer has wrapped around.
-#[repr(C)]
+#[derive(Default)]
 struct Entry(AtomicU64, AtomicU64);
 
-#[repr(C)]
-struct Shared {
+pub(super) struct Log {
     /// A random number that is chosen when PostgreSQL starts and is copied into each reader's [`LogOffset`], so that
     /// change log positions from before a restart can be refused.
-    server: AtomicU64,
+    server: u64,
     next: AtomicU64,
     /// Whether any session has read the log of changed queues since PostgreSQL started.
     has_readers: AtomicBool,
@@ -57,40 +56,25 @@ struct Shared {
     /// too low.
     sleeping: [AtomicU32; COUNTERS],
     entries: [Entry; ENTRIES as usize],
-    backends: u32,
-    /// For each backend, the oid of the database whose changes it waits for, or 0 if it is not waiting.
-    asleep: [AtomicU32; 0],
 }
 
-static mut SHARED: *mut Shared = std::ptr::null_mut();
-
-fn shared() -> Option<&'static Shared> {
-    // SAFETY: `SHARED` is set once, before other processes exist, and points to shared memory that contains only
-    // atomics and is never unmapped.
-    unsafe { SHARED.as_ref() }
-}
-
-pub(super) fn size() -> usize {
-    std::mem::size_of::<Shared>() + backends() * std::mem::size_of::<AtomicU32>()
-}
-
-/// # Safety
-/// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
-pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: zero-filled memory is a valid, empty change log, and `attach` is called once, when PostgreSQL starts.
-    unsafe {
-        SHARED = area.cast();
-        (*SHARED).backends = backends() as u32;
-        (*SHARED).server.store(uuid::Uuid::new_v4().as_u128() as u64, SeqCst);
+impl Default for Log {
+    fn default() -> Self {
+        Self {
+            server: uuid::Uuid::new_v4().as_u128() as u64,
+            next: 0.into(),
+            has_readers: false.into(),
+            sleeping: std::array::from_fn(|_| 0.into()),
+            entries: std::array::from_fn(|_| Entry::default()),
+        }
     }
 }
 
-fn asleep(s: &Shared) -> &[AtomicU32] {
-    // SAFETY: the function `size` reserves one `AtomicU32` per backend directly after the struct `Shared`.
-    unsafe { std::slice::from_raw_parts(s.asleep.as_ptr(), s.backends as usize) }
-}
+pub(super) static LOG: Shared<Log> = Shared::new(c"queen changes", || 1);
+/// For each backend, the oid of the database whose changes it waits for, or 0 if it is not waiting.
+pub(super) static ASLEEP: Shared<AtomicU32> = Shared::new(c"queen readers of changes", backends);
 
-fn counter(s: &Shared, database: u32) -> &AtomicU32 {
+fn counter(s: &Log, database: u32) -> &AtomicU32 {
     &s.sleeping[database as usize % COUNTERS]
 }
 
@@ -103,7 +87,7 @@ fn words(number: u64, database: u32, qid: u64) -> (u64, u64) {
 /// Adds the queues that a transaction has changed to the change log, and wakes the sessions that wait for changes. A
 /// transaction's changes must be logged only after its commit, when other sessions can see them.
 pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
-    let Some(s) = shared().filter(|s| queues.len() > 0 && s.has_readers.load(SeqCst)) else { return };
+    let Some(s) = LOG.get(0).filter(|s| queues.len() > 0 && s.has_readers.load(SeqCst)) else { return };
     let (database, n) = (database::current().to_u32(), queues.len() as u64);
     let first = s.next.fetch_add(n, SeqCst);
     for (number, qid) in (first..).zip(queues) {
@@ -117,15 +101,15 @@ pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
     // catch up before entries are overwritten.
     let quarter = |number: u64| number / (ENTRIES / 4);
     if quarter(first) != quarter(first + n) {
-        wake(s, |_| true);
+        wake(|_| true);
     } else if counter(s, database).load(SeqCst) > 0 {
-        wake(s, |listens| listens == database);
+        wake(|listens| listens == database);
     }
 }
 
 /// Wakes the sleeping readers of the change log in all databases whose oid the predicate `wanted` accepts.
-fn wake(s: &Shared, wanted: impl Fn(u32) -> bool) {
-    for (n, flag) in asleep(s).iter().enumerate() {
+fn wake(wanted: impl Fn(u32) -> bool) {
+    for (n, flag) in ASLEEP.all().iter().enumerate() {
         let database = flag.load(SeqCst);
         if database != 0 && wanted(database) && flag.compare_exchange(database, 0, SeqCst, SeqCst).is_ok() {
             counter(s, database).fetch_sub(1, SeqCst);
@@ -147,19 +131,19 @@ impl LogOffset {
     /// Returns the position after the last entry of the change log. A query that starts after this function returns
     /// sees every change logged before the returned position.
     pub fn end() -> LogOffset {
-        LogOffset(shared().map(|s| {
+        LogOffset(LOG.get(0).map(|s| {
             s.has_readers.store(true, SeqCst);
-            (s.server.load(SeqCst), s.next.load(SeqCst))
+            (s.server, s.next.load(SeqCst))
         }))
     }
 
     /// Parses the result of [`LogOffset::text`]. Returns `None` if `text` is not a valid change log position, or dates
     /// from before PostgreSQL's last restart.
     pub fn parse(text: &str) -> Option<LogOffset> {
-        let Some(s) = shared() else { return (text == LogOffset(None).text()).then_some(LogOffset(None)) };
+        let Some(s) = LOG.get(0) else { return (text == LogOffset(None).text()).then_some(LogOffset(None)) };
         let (server, number) = text.split_once('-')?;
         let (server, number) = (u64::from_str_radix(server, 16).ok()?, number.parse().ok()?);
-        let known = server == s.server.load(SeqCst) && s.has_readers.load(SeqCst) && number <= s.next.load(SeqCst);
+        let known = server == s.server && s.has_readers.load(SeqCst) && number <= s.next.load(SeqCst);
         known.then_some(LogOffset(Some((server, number))))
     }
 
@@ -177,7 +161,7 @@ impl LogOffset {
     /// forward.
     pub fn read(&mut self, limit: usize) -> Changes {
         let mut queues: Vec<i64> = Vec::new();
-        let (Some(s), Some((_, number))) = (shared(), &mut self.0) else { return Changes::Queues(queues) };
+        let (Some(s), Some((_, number))) = (LOG.get(0), &mut self.0) else { return Changes::Queues(queues) };
         let (database, mut known) = (database::current().to_u32(), std::collections::HashSet::new());
         let mut wait_ms = UNWRITTEN_ENTRY_TIMEOUT_MS;
         while *number < s.next.load(SeqCst) {
@@ -221,7 +205,7 @@ impl LogOffset {
     /// Sleeps until the change log has an entry after this position, or for at most `timeout_ms` milliseconds. Spurious
     /// wake-ups are possible.
     pub fn sleep(&self, timeout_ms: i64) {
-        let (Some(s), Some((_, number)), Some(_)) = (shared(), self.0, flag()) else {
+        let (Some(s), Some((_, number)), Some(_)) = (LOG.get(0), self.0, flag()) else {
             wait_latch(timeout_ms.clamp(1, POLL_MS));
             pgrx::check_for_interrupts!();
             return;
@@ -240,14 +224,14 @@ impl LogOffset {
 
 /// Returns the word in shared memory that says for which database's changes this backend is waiting.
 fn flag() -> Option<&'static AtomicU32> {
-    asleep(shared()?).get(my_slot())
+    ASLEEP.get(my_slot())
 }
 
 /// Keeps this backend registered as waiting for a queue to change until the value is dropped.
 struct SleepingReader;
 
 impl SleepingReader {
-    fn register(s: &Shared) -> SleepingReader {
+    fn register(s: &Log) -> SleepingReader {
         let database = database::current().to_u32();
         // Count this reader before marking it as asleep, because commits skip the wake-up if they count no sleepers.
         counter(s, database).fetch_add(1, SeqCst);
@@ -261,7 +245,7 @@ impl SleepingReader {
 impl Drop for SleepingReader {
     /// Unregisters this sleeping reader, unless the session that woke it has already done so.
     fn drop(&mut self) {
-        if let (Some(s), Some(flag)) = (shared(), flag()) {
+        if let (Some(s), Some(flag)) = (LOG.get(0), flag()) {
             let database = flag.swap(0, SeqCst);
             if database != 0 {
                 counter(s, database).fetch_sub(1, SeqCst);

@@ -23,3 +23,8 @@ pub fn is_template() -> bool {
         is_template
     }
 }
+
+pub fn is_standby() -> bool {
+    // SAFETY: `RecoveryInProgress` only reads the state of the server.
+    unsafe { pg_sys::RecoveryInProgress() }
+}

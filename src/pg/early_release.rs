@@ -4,32 +4,19 @@
 //! [`super::commit_durability`]). Shared memory counts these commits, so that pops pay nothing while there is none.
 #![allow(unsafe_code)]
 
+use crate::pg::area::Shared;
 use crate::pg::commit_durability;
 use crate::pg::row::Origin;
 use pgrx::pg_sys;
-use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
 
-static AREA: AtomicPtr<AtomicU32> = AtomicPtr::new(std::ptr::null_mut());
+pub(super) static UNFLUSHED_COMMITS: Shared<AtomicU32> = Shared::new(c"queen early releases", || 1);
 /// Whether this backend's transaction is one of them.
 static IS_COUNTED: AtomicBool = AtomicBool::new(false);
 
-pub(super) const SIZE: usize = 128;
-
-/// # Safety
-/// `area` must point to [`SIZE`] bytes of shared memory that no other module uses, initially filled with zeros.
-pub(super) unsafe fn attach(area: *mut u8) {
-    AREA.store(area.cast(), Relaxed);
-}
-
-/// Returns the count, or `None` without shared memory.
-fn unflushed_commits() -> Option<&'static AtomicU32> {
-    // SAFETY: the pointer is null or that of `attach`. Zero is a valid count, and a backend never unmaps the memory.
-    unsafe { AREA.load(Relaxed).as_ref() }
-}
-
 /// Announces that this transaction's commit will be visible before it is on disk.
 pub(super) fn begin() {
-    if let Some(count) = unflushed_commits() {
+    if let Some(count) = UNFLUSHED_COMMITS.get(0) {
         IS_COUNTED.store(true, Relaxed);
         count.fetch_add(1, SeqCst);
     }
@@ -37,7 +24,7 @@ pub(super) fn begin() {
 
 /// Ends what [`begin`] has announced, after the flush or a rollback.
 pub(super) fn end() {
-    if let Some(count) = unflushed_commits().filter(|_| IS_COUNTED.swap(false, Relaxed)) {
+    if let Some(count) = UNFLUSHED_COMMITS.get(0).filter(|_| IS_COUNTED.swap(false, Relaxed)) {
         count.fetch_sub(1, SeqCst);
     }
 }
@@ -50,7 +37,7 @@ impl Unflushed {
     pub fn add(&mut self, origin: Origin) {
         // PostgreSQL marks a row as committed only when the commit is on disk.
         if let Some(xid) = origin.unconfirmed_writer()
-            && unflushed_commits().is_none_or(|count| count.load(SeqCst) > 0)
+            && UNFLUSHED_COMMITS.get(0).is_none_or(|count| count.load(SeqCst) > 0)
         {
             // SAFETY: the row is not frozen, so the commit log still has its transaction.
             self.0 = self.0.max(unsafe { pg_sys::TransactionIdGetCommitLSN(xid) });

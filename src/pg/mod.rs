@@ -2,6 +2,7 @@
 
 pub mod advisory_lock;
 pub mod append_offers;
+mod area;
 pub mod cancel_timer;
 pub mod change_log;
 pub mod clock;

@@ -3,11 +3,29 @@
 //! data that must survive a crash.
 #![allow(unsafe_code)]
 
+use crate::pg::area::Area;
 use crate::pg::{
     append_offers, change_log, consumer_times, early_release, hint_times, retry_counts, rollback_times, waiters,
     worker_times,
 };
 use pgrx::pg_sys;
+
+static AREAS: &[&dyn Area] = &[
+    &append_offers::HEADS,
+    &append_offers::SLOTS,
+    &append_offers::WAITING_OFFERS,
+    &change_log::ASLEEP,
+    &change_log::LOG,
+    &consumer_times::BUCKETS,
+    &early_release::UNFLUSHED_COMMITS,
+    &hint_times::TIMES,
+    &retry_counts::BUCKETS,
+    &rollback_times::SLOTS,
+    &waiters::COUNTS,
+    &waiters::ENTRIES,
+    &worker_times::ENTRIES,
+    &worker_times::LAUNCHER,
+];
 
 static mut NEXT_REQUEST: pg_sys::shmem_request_hook_type = None;
 static mut NEXT_STARTUP: pg_sys::shmem_startup_hook_type = None;
@@ -34,18 +52,7 @@ unsafe extern "C-unwind" fn request() {
         if let Some(next) = NEXT_REQUEST {
             next();
         }
-        pg_sys::RequestAddinShmemSpace(
-            waiters::size()
-                + change_log::size()
-                + consumer_times::size()
-                + hint_times::size()
-                + retry_counts::size()
-                + append_offers::size()
-                + early_release::SIZE
-                + worker_times::size()
-                + rollback_times::size()
-                + 1024,
-        );
+        pg_sys::RequestAddinShmemSpace(AREAS.iter().map(|area| area.bytes()).sum());
     }
 }
 
@@ -56,28 +63,6 @@ unsafe extern "C-unwind" fn startup() {
         if let Some(next) = NEXT_STARTUP {
             next();
         }
-        waiters::attach(area(c"queen wake-ups", waiters::size()));
-        change_log::attach(area(c"queen changes", change_log::size()));
-        consumer_times::attach(area(c"queen consumers", consumer_times::size()));
-        retry_counts::attach(area(c"queen retries", retry_counts::size()));
-        hint_times::attach(area(c"queen hints", hint_times::size()));
-        append_offers::attach(area(c"queen shared appends", append_offers::size()));
-        early_release::attach(area(c"queen early releases", early_release::SIZE));
-        worker_times::attach(area(c"queen schedule", worker_times::size()));
-        rollback_times::attach(area(c"queen rollbacks", rollback_times::size()));
-    }
-}
-
-/// Returns the area of shared memory with this name. If no area of shared memory has this name yet, allocates one and
-/// fills it with zeros.
-unsafe fn area(name: &std::ffi::CStr, size: usize) -> *mut u8 {
-    let mut found = false;
-    // SAFETY: only PostgreSQL's start-up hook, in which extensions may allocate shared memory, calls this function.
-    unsafe {
-        let p = pg_sys::ShmemInitStruct(name.as_ptr(), size, &mut found).cast::<u8>();
-        if !found {
-            std::ptr::write_bytes(p, 0, size);
-        }
-        p
+        AREAS.iter().for_each(|area| area.attach());
     }
 }

@@ -6,6 +6,7 @@
 
 use super::database;
 use super::latch::{backends, my_slot, set_latch, wait_latch};
+use crate::pg::area::Shared;
 use pgrx::pg_sys;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Once;
@@ -39,20 +40,23 @@ pub const UNREGISTERED_SLEEP_MS: i64 = 50;
 /// message becomes due.
 const GATHERER_CHECK_INTERVAL_MS: i64 = 100;
 
-#[repr(C)]
-struct Shared {
+pub(super) struct Counts {
     /// For each set of queues that share a bit in [`Entry::waits_for`], the number of backends that wait for one of
     /// these queues.
     waiting: [AtomicU32; SLOT_GROUPS],
     /// Counts the commits that have changed each queue, in an array indexed by a hash of the queue's id.
     commits: [AtomicU64; HASH_SLOTS],
-    backends: u32,
-    /// One [`Entry`] per backend, which records the queues and the consumer group for which that backend waits.
-    entries: [Entry; 0],
 }
 
-#[repr(C)]
-struct Entry {
+impl Default for Counts {
+    fn default() -> Self {
+        Self { waiting: std::array::from_fn(|_| 0.into()), commits: std::array::from_fn(|_| 0.into()) }
+    }
+}
+
+/// The queues and the group for which a backend waits.
+#[derive(Default)]
+pub(super) struct Entry {
     /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
     /// A hash of the queue and the consumer group for which the backend waits, combined with flag bits ([`FLAGS`]). A
@@ -63,27 +67,8 @@ struct Entry {
     watches: AtomicI64,
 }
 
-static mut SHARED: *mut Shared = std::ptr::null_mut();
-
-fn shared() -> Option<&'static Shared> {
-    // SAFETY: `SHARED` is set once, before other processes exist, and points to shared memory that contains only
-    // atomics and is never unmapped.
-    unsafe { SHARED.as_ref() }
-}
-
-pub(super) fn size() -> usize {
-    std::mem::size_of::<Shared>() + backends() * std::mem::size_of::<Entry>()
-}
-
-/// # Safety
-/// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
-pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: zeros are a valid initial state, and `attach` is called once, when PostgreSQL starts.
-    unsafe {
-        SHARED = area.cast();
-        (*SHARED).backends = backends() as u32;
-    }
-}
+pub(super) static COUNTS: Shared<Counts> = Shared::new(c"queen wake-ups", || 1);
+pub(super) static ENTRIES: Shared<Entry> = Shared::new(c"queen waiting consumers", backends);
 
 fn hash_slot(qid: i64) -> usize {
     let database = database::current().to_u32();
@@ -91,15 +76,10 @@ fn hash_slot(qid: i64) -> usize {
     (mixed >> 54) as usize % HASH_SLOTS
 }
 
-fn entries(s: &Shared) -> &[Entry] {
-    // SAFETY: `size()` reserves shared memory for one `Entry` per backend directly after the struct `Shared`.
-    unsafe { std::slice::from_raw_parts(s.entries.as_ptr(), s.backends as usize) }
-}
-
 /// Wakes waiting consumers. `queues` contains the id of each queue, and how many consumers to wake at most per group.
 /// Call `wake` only after other sessions can see the changes of the transaction.
 pub fn wake(queues: &[(i64, usize)]) {
-    let Some(s) = shared() else { return };
+    let Some(s) = COUNTS.get(0) else { return };
     for &(qid, limit) in queues {
         let slot = hash_slot(qid);
         s.commits[slot].fetch_add(1, SeqCst);
@@ -107,9 +87,9 @@ pub fn wake(queues: &[(i64, usize)]) {
         if s.waiting[group].load(SeqCst) == 0 {
             continue;
         }
-        let gathering = entries(s).iter().map(|entry| entry.consumers.load(SeqCst)).filter(|c| c & GATHERS != 0);
+        let gathering = ENTRIES.all().iter().map(|entry| entry.consumers.load(SeqCst)).filter(|c| c & GATHERS != 0);
         let mut woken: Vec<(u64, usize)> = gathering.map(|consumers| (consumers & !GATHERS, limit)).collect();
-        for (backend, entry) in entries(s).iter().enumerate() {
+        for (backend, entry) in ENTRIES.all().iter().enumerate() {
             if entry.waits_for.load(SeqCst) & (1 << group) == 0 {
                 continue;
             }
@@ -141,8 +121,8 @@ fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
 }
 
 /// Wakes one consumer that waits for the queue and the consumer group whose hash is `consumers`.
-fn wake_another(s: &Shared, consumers: u64) {
-    let mut entries = entries(s).iter().enumerate();
+fn wake_another(consumers: u64) {
+    let mut entries = ENTRIES.all().iter().enumerate();
     entries.any(|(backend, entry)| wake_one(backend, entry, consumers, WOKEN | WOKEN_BY_CONSUMER));
 }
 
@@ -168,9 +148,9 @@ impl Waiter {
         };
         let queues = qids.iter().map(|&qid| (hash_slot(qid), 0)).collect();
         let mut waiter = Waiter { queues, consumers, is_registered: false };
-        if let Some(s) = shared()
+        if let Some(s) = COUNTS.get(0)
             && !qids.is_empty()
-            && let Some(entry) = entries(s).get(my_slot())
+            && let Some(entry) = ENTRIES.all().get(my_slot())
         {
             unregister_at_exit();
             let groups = waiter.queues.iter().fold(0, |groups, (slot, _)| groups | 1 << (slot % SLOT_GROUPS));
@@ -187,10 +167,8 @@ impl Waiter {
 
     /// Replaces this backend's flag bits, such as [`GATHERS`], in shared memory.
     fn set_flags(&self, flags: u64) {
-        if self.is_registered
-            && let Some(s) = shared()
-        {
-            entries(s)[my_slot()].consumers.store(self.consumers | flags, SeqCst);
+        if self.is_registered {
+            ENTRIES.all()[my_slot()].consumers.store(self.consumers | flags, SeqCst);
         }
     }
 
@@ -198,7 +176,7 @@ impl Waiter {
     /// at once.
     pub fn arm(&mut self) {
         self.set_flags(0);
-        if let Some(s) = shared() {
+        if let Some(s) = COUNTS.get(0) {
             for (slot, commits_seen) in &mut self.queues {
                 *commits_seen = s.commits[*slot].load(SeqCst);
             }
@@ -218,10 +196,10 @@ impl Waiter {
                 return false;
             }
             if self.is_registered
-                && let Some(s) = shared()
+                && let Some(s) = COUNTS.get(0)
             {
                 let has_changed = self.queues.iter().any(|&(slot, seen)| s.commits[slot].load(SeqCst) != seen);
-                let flags = entries(s)[my_slot()].consumers.load(SeqCst) & FLAGS;
+                let flags = ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS;
                 if has_changed || flags != 0 {
                     return has_changed && flags & WOKEN_BY_CONSUMER == 0;
                 }
@@ -234,12 +212,14 @@ impl Waiter {
     /// Returns the time at which this consumer must wake up for a message that is due at `time`, or `None` if another
     /// consumer of the group wakes up by then. That one wakes the next when it stops waiting.
     pub fn watches_clock(&self, time: Option<i64>) -> Option<i64> {
-        let Some(s) = shared().filter(|_| self.is_registered && self.consumers != 0) else { return time };
+        if !self.is_registered || self.consumers == 0 {
+            return time;
+        }
         // Give up the old time first, so that two consumers cannot rely on each other.
-        let own = &entries(s)[my_slot()].watches;
+        let own = &ENTRIES.all()[my_slot()].watches;
         own.store(0, SeqCst);
         let is_watched = |time: &i64| {
-            let of_group = entries(s).iter().filter(|entry| entry.consumers.load(SeqCst) & !FLAGS == self.consumers);
+            let of_group = ENTRIES.all().iter().filter(|entry| entry.consumers.load(SeqCst) & !FLAGS == self.consumers);
             of_group.map(|entry| entry.watches.load(SeqCst)).any(|other| other != 0 && other <= *time)
         };
         time.filter(|time| !is_watched(time)).inspect(|&time| own.store(time, SeqCst))
@@ -247,17 +227,16 @@ impl Waiter {
 
     /// Returns whether no commit has changed the queues, and nobody has woken this backend, since [`Waiter::arm`] ran.
     pub fn is_undisturbed(&self) -> bool {
-        shared().filter(|_| self.is_registered).is_some_and(|s| {
+        COUNTS.get(0).filter(|_| self.is_registered).is_some_and(|s| {
             self.queues.iter().all(|&(slot, seen)| s.commits[slot].load(SeqCst) == seen)
-                && entries(s)[my_slot()].consumers.load(SeqCst) & FLAGS == 0
+                && ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS == 0
         })
     }
 
     /// Returns whether another consumer, which may have left messages in the queue, has woken this one since
     /// [`Waiter::arm`] ran.
     pub fn was_woken_by_consumer(&self) -> bool {
-        let flags = shared().filter(|_| self.is_registered).map_or(0, |s| entries(s)[my_slot()].consumers.load(SeqCst));
-        flags & WOKEN_BY_CONSUMER != 0
+        self.is_registered && ENTRIES.all()[my_slot()].consumers.load(SeqCst) & WOKEN_BY_CONSUMER != 0
     }
 
     /// Lets messages accumulate for `ms` milliseconds, and keeps commits from waking the group's other consumers.
@@ -281,12 +260,9 @@ impl Waiter {
     /// commit, for example after a lease has expired. An expired lease may free enough messages for several consumers,
     /// but its expiry wakes none of them.
     pub fn wake_another(&self) {
-        if self.is_registered
-            && self.consumers != 0
-            && let Some(s) = shared()
-        {
-            entries(s)[my_slot()].watches.store(0, SeqCst);
-            wake_another(s, self.consumers);
+        if self.is_registered && self.consumers != 0 {
+            ENTRIES.all()[my_slot()].watches.store(0, SeqCst);
+            wake_another(self.consumers);
         }
     }
 }
@@ -309,7 +285,7 @@ pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
 /// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
 pub fn another_gathers(qid: i64, group: &str) -> bool {
     let gathering = hash_of_consumers(qid, group) | GATHERS;
-    shared().is_some_and(|s| entries(s).iter().any(|entry| entry.consumers.load(SeqCst) == gathering))
+    ENTRIES.all().iter().any(|entry| entry.consumers.load(SeqCst) == gathering)
 }
 
 /// Sleeps while another consumer of the group waits for messages to accumulate ([`gather`]), but not past the time
@@ -330,23 +306,21 @@ pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
 
 /// Wakes one consumer of the group that waits for the queue.
 pub fn wake_consumer(qid: i64, group: &str) {
-    if let Some(s) = shared() {
-        wake_another(s, hash_of_consumers(qid, group));
-    }
+    wake_another(hash_of_consumers(qid, group));
 }
 
 /// Removes this backend from the waiting consumers. Does nothing if this backend is not waiting. If a commit has woken
 /// this backend since it last looked for messages, or it watches the clock, wakes another consumer in its place.
 fn unregister() {
-    if let Some(s) = shared()
-        && let Some(entry) = entries(s).get(my_slot())
+    if let Some(s) = COUNTS.get(0)
+        && let Some(entry) = ENTRIES.all().get(my_slot())
     {
         for group in set_bits(entry.waits_for.swap(0, SeqCst)) {
             s.waiting[group].fetch_sub(1, SeqCst);
         }
         let consumers = entry.consumers.swap(0, SeqCst);
         if entry.watches.swap(0, SeqCst) != 0 || consumers & FLAGS != 0 {
-            wake_another(s, consumers & !FLAGS);
+            wake_another(consumers & !FLAGS);
         }
     }
 }

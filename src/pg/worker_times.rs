@@ -2,11 +2,11 @@
 //! worker. The launcher, a process that starts queen's background workers, reads in shared memory when each database
 //! needs one. Background workers update the time at which their database next has work, and so do sessions when they
 //! commit work for a later time, such as a timer.
-#![allow(unsafe_code)]
 
 use super::clock;
 use super::database;
 use super::latch::{my_slot, set_latch};
+use crate::pg::area::Shared;
 use pgrx::pg_sys::Oid;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::SeqCst};
@@ -24,8 +24,7 @@ const NEVER: i64 = i64::MAX;
 /// server or a call of `queen.maintain()` must run maintenance tasks, such as deleting old messages.
 const MAX_DATABASES: usize = 1024;
 
-#[repr(C)]
-struct Entry {
+pub(super) struct Entry {
     /// Oid of the database, or 0 if this entry of the schedule of background workers is free.
     database: AtomicU32,
     /// Time at which the database needs its next background worker, in microseconds since 2000-01-01 UTC.
@@ -36,8 +35,8 @@ struct Entry {
     worker: AtomicU32,
 }
 
-#[repr(C)]
-struct Shared {
+#[derive(Default)]
+pub(super) struct Launcher {
     /// 1 + the index, in PostgreSQL's array of processes, of the process that launches queen's workers, or 0 if it has
     /// not started yet.
     launcher: AtomicU32,
@@ -45,27 +44,19 @@ struct Shared {
     lacks_worker_slot: AtomicBool,
     /// Whether a database is due, but must wait until another one's worker has ended.
     is_slot_wanted: AtomicBool,
-    entries: [Entry; MAX_DATABASES],
 }
 
-static mut SHARED: *mut Shared = std::ptr::null_mut();
+pub(super) static LAUNCHER: Shared<Launcher> = Shared::new(c"queen launcher", || 1);
+pub(super) static ENTRIES: Shared<Entry> = Shared::new(c"queen schedule", || MAX_DATABASES);
 
 thread_local! {
     /// Whether this session has added its database to the schedule of background workers.
     static IS_KNOWN: Cell<bool> = const { Cell::new(false) };
 }
 
-pub(super) fn size() -> usize {
-    std::mem::size_of::<Shared>()
-}
-
-/// # Safety
-/// `area` must point to `size()` bytes of shared memory that no other module uses, initially filled with zeros.
-pub(super) unsafe fn attach(area: *mut u8) {
-    // SAFETY: zeroed memory is a valid `Shared` struct, and this function runs once, before other processes exist.
-    unsafe { SHARED = area.cast() }
-    for entry in shared().iter().flat_map(|s| &s.entries) {
-        entry.set(NEVER);
+impl Default for Entry {
+    fn default() -> Self {
+        Self { database: 0.into(), due_at: NEVER.into(), urgent_at: NEVER.into(), worker: 0.into() }
     }
 }
 
@@ -76,17 +67,11 @@ impl Entry {
     }
 }
 
-fn shared() -> Option<&'static Shared> {
-    // SAFETY: `SHARED` is set once, before other processes exist, and points to shared memory that contains only
-    // atomics and is never unmapped.
-    unsafe { SHARED.as_ref() }
-}
-
 /// Returns the entry of a database in the schedule of background workers, and adds an entry if the database has none
 /// yet. Returns `None` if the library is not preloaded, or if the schedule of background workers has no free entry.
 fn entry(database: Oid) -> Option<&'static Entry> {
     let database = database.to_u32();
-    let entries = &shared()?.entries;
+    let entries = ENTRIES.all();
     let known = entries.iter().find(|e| e.database.load(SeqCst) == database);
     known.or_else(|| {
         entries.iter().find(|e| match e.database.compare_exchange(0, database, SeqCst, SeqCst) {
@@ -104,7 +89,7 @@ fn micros(wait: Duration) -> i64 {
 
 /// Records that this process is the launcher of background workers, so that [`bring_forward`] can wake it.
 pub fn announce_launcher() {
-    if let Some(s) = shared() {
+    if let Some(s) = LAUNCHER.get(0) {
         s.launcher.store(my_slot() as u32 + 1, SeqCst);
     }
 }
@@ -118,7 +103,7 @@ pub fn announce_worker(database: Oid) {
 
 /// Returns whether the launcher of background workers has started, which requires queen in `shared_preload_libraries`.
 pub fn has_launcher() -> bool {
-    shared().is_some_and(|s| s.launcher.load(SeqCst) != 0)
+    LAUNCHER.get(0).is_some_and(|s| s.launcher.load(SeqCst) != 0)
 }
 
 /// Returns whether the launcher starts workers in the current database. Needs a transaction.
@@ -128,14 +113,14 @@ pub fn serves_this_database() -> bool {
 
 /// Asks one of the workers in these databases to end soon, or takes that back if there are none.
 pub fn want_slot_of(databases: &[Oid]) {
-    let Some(s) = shared() else { return };
+    let Some(s) = LAUNCHER.get(0) else { return };
     s.is_slot_wanted.store(!databases.is_empty(), SeqCst);
     databases.iter().filter_map(|&database| entry(database)).for_each(|entry| wake(&entry.worker));
 }
 
 /// Returns whether the calling worker must end for another database. Only one worker gets that answer.
 pub fn gives_up_slot() -> bool {
-    shared().is_some_and(|s| s.is_slot_wanted.swap(false, SeqCst))
+    LAUNCHER.get(0).is_some_and(|s| s.is_slot_wanted.swap(false, SeqCst))
 }
 
 fn wake(process: &AtomicU32) {
@@ -146,14 +131,14 @@ fn wake(process: &AtomicU32) {
 }
 
 pub fn set_lacks_worker_slot(lacks: bool) {
-    if let Some(s) = shared() {
+    if let Some(s) = LAUNCHER.get(0) {
         s.lacks_worker_slot.store(lacks, SeqCst);
     }
 }
 
 /// Returns whether work is due, but other processes occupy all `max_worker_processes`.
 pub fn lacks_worker_slot() -> bool {
-    shared().is_some_and(|s| s.lacks_worker_slot.load(SeqCst))
+    LAUNCHER.get(0).is_some_and(|s| s.lacks_worker_slot.load(SeqCst))
 }
 
 /// Schedules the database's next background worker to start within the given duration. If a database now needs its
@@ -170,7 +155,7 @@ pub enum Work {
 }
 
 fn bring_forward_to(database: Oid, at: i64, work: Work) {
-    let (Some(s), Some(entry)) = (shared(), entry(database)) else { return };
+    let (Some(s), Some(entry)) = (LAUNCHER.get(0), entry(database)) else { return };
     if work == Work::Urgent {
         entry.urgent_at.fetch_min(at, SeqCst);
     }
@@ -213,7 +198,7 @@ pub fn by_due_time() -> Vec<(Oid, Duration)> {
         let rank = entry.urgent_at.load(SeqCst).min(due_at.saturating_add(micros(LONGEST)));
         (due_at.max(now), rank, entry.database.load(SeqCst))
     };
-    let mut all: Vec<_> = shared().iter().flat_map(|s| &s.entries).map(place).filter(|place| place.2 != 0).collect();
+    let mut all: Vec<_> = ENTRIES.all().iter().map(place).filter(|place| place.2 != 0).collect();
     all.sort_unstable();
     all.into_iter().map(|(at, _, database)| (Oid::from(database), Duration::from_micros((at - now) as u64))).collect()
 }
