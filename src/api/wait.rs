@@ -66,11 +66,12 @@ fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32
     let end = end_after(timeout_ms)?;
     let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0 };
     thread_local! {
-        /// The queue of the last wait. Knowing it saves one of the two checks before the sleep.
-        static LAST_QID: Cell<Option<i64>> = const { Cell::new(None) };
+    /// The queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
+    static LAST: Cell<(Vec<String>, Vec<i64>)> = const { Cell::new((Vec::new(), Vec::new())) };
     }
-    let ready = procedure::with_commits(|commits| wait.until_ready(commits, LAST_QID.get().as_slice()))?;
-    LAST_QID.set(ready.first().map(|queue| queue.qid).or(LAST_QID.get()).filter(|_| wait.queues.len() == 1));
+    let mut qids = Some(LAST.take()).filter(|(names, _)| *names == wait.queues).unwrap_or_default().1;
+    let ready = procedure::with_commits(|commits| wait.until_ready(commits, &mut qids))?;
+    LAST.set((wait.queues, qids));
     Ok(ready.into_iter().map(|queue| queue.name).collect())
 }
 

@@ -1,16 +1,17 @@
 //! Wakes waiting consumers: a commit sets the latches of backends that wait for a queue that the transaction has
-//! changed. A commit that stores one message wakes one consumer of each group, because the others would find nothing.
+//! changed. A commit that stores one message wakes one consumer of each group and set of queues, because the
+//! others would find nothing.
 //! Sessions need shared memory to wake each other, so `shared_preload_libraries` must contain queen. Without
 //! shared memory, a waiting consumer checks for messages every 50 ms.
 #![allow(unsafe_code)]
 
 use super::database;
 use super::latch::{backends, my_slot, set_latch, wait_latch};
-use crate::pg::area::Shared;
+use crate::pg::area::{self, Shared};
 use pgrx::pg_sys;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Once;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
 /// commit to one may needlessly wake the consumers of the other, which then sleep again.
@@ -59,9 +60,7 @@ impl Default for Counts {
 pub(super) struct Entry {
     /// A bit mask of the queues for which the backend waits; see [`SLOT_GROUPS`].
     waits_for: AtomicU64,
-    /// A hash of the queue and the consumer group for which the backend waits, combined with flag bits ([`FLAGS`]). A
-    /// backend that waits for several queues stores 0 instead of a hash, and is woken by every commit to one of these
-    /// queues.
+    /// A hash of these queues and the group, with [`FLAGS`]. Consumers with the same hash stand in for each other.
     consumers: AtomicU64,
     /// The time at which the backend looks for messages on behalf of its group, or 0. See [`Waiter::watches_clock`].
     watches: AtomicI64,
@@ -94,9 +93,7 @@ pub fn wake(queues: &[(i64, usize)]) {
                 continue;
             }
             let consumers = entry.consumers.load(SeqCst);
-            if consumers == 0 {
-                set_latch(backend);
-            } else if consumers & FLAGS == 0 {
+            if consumers != 0 && consumers & FLAGS == 0 {
                 let known = woken.iter().position(|(of, _)| *of == consumers).unwrap_or_else(|| {
                     woken.push((consumers, 0));
                     woken.len() - 1
@@ -142,10 +139,7 @@ impl Waiter {
     /// Creates a `Waiter` with which a consumer of `group` waits for the queues with the ids `qids`. If `qids` is
     /// empty, no commit wakes the caller before its timeout.
     pub fn new(qids: &[i64], group: &str) -> Waiter {
-        let consumers = match qids {
-            [qid] => hash_of_consumers(*qid, group),
-            _ => 0,
-        };
+        let consumers = hash_of_consumers(qids, group);
         let queues = qids.iter().map(|&qid| (hash_slot(qid), 0)).collect();
         let mut waiter = Waiter { queues, consumers, is_registered: false };
         if let Some(s) = COUNTS.get(0)
@@ -212,7 +206,7 @@ impl Waiter {
     /// Returns the time at which this consumer must wake up for a message that is due at `time`, or `None` if another
     /// consumer of the group wakes up by then. That one wakes the next when it stops waiting.
     pub fn watches_clock(&self, time: Option<i64>) -> Option<i64> {
-        if !self.is_registered || self.consumers == 0 {
+        if !self.is_registered {
             return time;
         }
         // Give up the old time first, so that two consumers cannot rely on each other.
@@ -260,7 +254,7 @@ impl Waiter {
     /// commit, for example after a lease has expired. An expired lease may free enough messages for several consumers,
     /// but its expiry wakes none of them.
     pub fn wake_another(&self) {
-        if self.is_registered && self.consumers != 0 {
+        if self.is_registered {
             ENTRIES.all()[my_slot()].watches.store(0, SeqCst);
             wake_another(self.consumers);
         }
@@ -284,7 +278,7 @@ pub fn gather(qid: i64, group: &str, ms: i64, end: i64) {
 
 /// Returns whether another consumer of the group is delaying its pop to get a larger batch ([`gather`]).
 pub fn another_gathers(qid: i64, group: &str) -> bool {
-    let gathering = hash_of_consumers(qid, group) | GATHERS;
+    let gathering = hash_of_consumers(&[qid], group) | GATHERS;
     ENTRIES.all().iter().any(|entry| entry.consumers.load(SeqCst) == gathering)
 }
 
@@ -306,7 +300,7 @@ pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
 
 /// Wakes one consumer of the group that waits for the queue.
 pub fn wake_consumer(qid: i64, group: &str) {
-    wake_another(hash_of_consumers(qid, group));
+    wake_another(hash_of_consumers(&[qid], group));
 }
 
 /// Removes this backend from the waiting consumers. Does nothing if this backend is not waiting. If a commit has woken
@@ -325,11 +319,10 @@ fn unregister() {
     }
 }
 
-/// Returns a nonzero hash of a queue and a consumer group, in which the bits reserved for [`FLAGS`] are clear.
-fn hash_of_consumers(qid: i64, group: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (database::current().to_u32(), qid, group).hash(&mut hasher);
-    hasher.finish() & !FLAGS | 1
+/// Returns a nonzero hash of a group and of queues in any order, without [`FLAGS`].
+fn hash_of_consumers(qids: &[i64], group: &str) -> u64 {
+    let hashes = qids.iter().map(|&qid| xxh3_64_with_seed(group.as_bytes(), area::hash(qid)));
+    hashes.fold(0, u64::wrapping_add) & !FLAGS | 1
 }
 
 fn set_bits(groups: u64) -> impl Iterator<Item = usize> {

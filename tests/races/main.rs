@@ -47,3 +47,4 @@ mod under_load;
 mod unique_until_started;
 mod verify;
 mod wait;
+mod wake_one;

@@ -58,7 +58,7 @@ impl Wait {
         mut pop: impl FnMut(&Tables) -> Result<Popped<T>>,
     ) -> Result<Option<T>> {
         let pause = |ms: i64| Waiter::new(&[], &self.group).sleep(ms);
-        let (mut qid, mut was_ready) = (known_qid, false);
+        let (mut qids, mut was_ready) = (Vec::from_iter(known_qid), false);
         loop {
             let began = clock::now();
             let popped = commits.with_snapshot(|| {
@@ -82,18 +82,15 @@ impl Wait {
             if was_ready {
                 pause(EMPTY_POP_PAUSE_MS);
             }
-            qid = self.until_ready(commits, qid.as_slice())?.first().map(|queue| queue.qid);
-            was_ready = qid.is_some();
+            was_ready = !self.until_ready(commits, &mut qids)?.is_empty();
         }
     }
 
-    /// Returns the queues in which the group may find a message, or none if the time is up. `known_qids` save a lookup,
-    /// and may be outdated.
-    pub fn until_ready(&self, commits: &Commits, known_qids: &[i64]) -> Result<Vec<WatchedQueue>> {
+    /// Returns the queues in which the group may find a message, or none if the time is up. `registered` has the ids of the queues
+    /// whose changes wake this backend. Those of an earlier wait save a check, and may be outdated.
+    pub fn until_ready(&self, commits: &Commits, registered: &mut Vec<i64>) -> Result<Vec<WatchedQueue>> {
         let (mut next_timer, is_served) = (i64::MAX, worker_times::serves_this_database());
-        // The queues whose changes wake this backend.
-        let mut registered = known_qids.to_vec();
-        let mut waiter = Waiter::new(&registered, &self.group);
+        let mut waiter = Waiter::new(registered, &self.group);
         let mut woken_by_commit = false;
         let mut last_check: Vec<WatchedQueue> = Vec::new();
         let mut quiet: Option<Quiet> = None;
@@ -128,7 +125,8 @@ impl Wait {
                     may_gather = false;
                 }
             }
-            if !ready.is_empty() && !woken_by_commit && !last_check.is_empty() {
+            // A commit announces the messages of one queue, and the client may pop from another.
+            if ready.len() > usize::from(woken_by_commit) && !last_check.is_empty() {
                 waiter.wake_another();
             }
             if !ready.is_empty() || now >= self.end {
@@ -146,10 +144,10 @@ impl Wait {
                 .filter(|groups| groups.len() == self.queues.len() && !transaction::has_timeout())
                 .map(|groups| Quiet { groups, generation });
             let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
-            if qids != registered {
+            if qids != *registered {
                 drop(waiter);
                 waiter = Waiter::new(&qids, &self.group);
-                registered = qids;
+                *registered = qids;
                 if quiet.is_some() {
                     commits.commit();
                 }
