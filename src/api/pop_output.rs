@@ -19,7 +19,7 @@ pub(super) fn each_message(
 ) -> Result<()> {
     for batch in batches {
         for segment in &batch.segments {
-            segment_cache::each_frame(batch.partition.pid, segment, batch.first, batch.last, |offset, frame| {
+            segment_cache::each_frame(segment, batch.first, batch.last, |offset, frame| {
                 visit(batch, offset, segment.created_at, frame)
             })?;
         }
@@ -75,7 +75,7 @@ pub(super) fn messages_json(batches: &[Batch]) -> Result<String> {
         for segment in &batch.segments {
             let (created_at, attempt) = (iso(segment.created_at), batch.attempt);
             let end = format!(",\"created_at\":\"{created_at}\",\"delivery_attempt\":{attempt},\"failures\":");
-            segment_cache::each_frame(batch.partition.pid, segment, batch.first, batch.last, |offset, frame| {
+            segment_cache::each_frame(segment, batch.first, batch.last, |offset, frame| {
                 if out.len() > 1 {
                     out.push(',');
                 }

@@ -117,14 +117,25 @@ pub fn gap_at(tables: &Tables, pid: i64, offset: i64) -> Gap {
 pub fn walk(
     tables: &Tables,
     pid: i64,
-    mut from: i64,
+    from: i64,
     upto: i64,
     mut visit: impl FnMut(Stored) -> Result<bool>,
+) -> Result<()> {
+    walk_heads(tables, pid, from, upto, |_, load| visit(load()))
+}
+
+/// Like [`walk`]. The second argument of `visit` loads the messages.
+pub fn walk_heads(
+    tables: &Tables,
+    pid: i64,
+    mut from: i64,
+    upto: i64,
+    mut visit: impl FnMut(Head, &dyn Fn() -> Stored) -> Result<bool>,
 ) -> Result<()> {
     loop {
         let mut goes_on = true;
         segment::walk_heads(tables, pid, from, upto, |head, load| {
-            (from, goes_on) = (head.end + 1, visit(load())?);
+            (from, goes_on) = (head.end + 1, visit(head, load)?);
             Ok(goes_on)
         })?;
         match (goes_on && from <= upto).then(|| gap_at(tables, pid, from)) {

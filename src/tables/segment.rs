@@ -7,7 +7,7 @@ use crate::pg::index_scan::{Compare, Scan, Visibility, cmp, eq};
 use crate::pg::row::{Origin, Row, Tid};
 use crate::pg::table::{Table, Tables};
 use crate::tables::newest_row::NewestRowCache;
-use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment};
+use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, Segment, TARGET_BLOCK_BYTES};
 use std::cell::Ref;
 
 pub struct Stored {
@@ -33,8 +33,16 @@ impl Stored {
         Ok(segment)
     }
 
+    fn parse_to_decompress(&self, most_bytes: usize) -> Result<Segment<'_>> {
+        let segment = self.parse()?;
+        if segment.raw_len() > self.data.len() {
+            pgrx::debug2!("queen decompresses {} bytes", segment.raw_len().min(most_bytes));
+        }
+        Ok(segment)
+    }
+
     pub fn open(&self) -> Result<DecompressedSegment<'_>> {
-        self.parse()?.decompress().map_err(|e| self.damaged(&e.to_string(), e.kind()))
+        self.parse_to_decompress(usize::MAX)?.decompress().map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
 
     /// Returns the message with index `i` of this segment. The argument `opened` must be the result of calling
@@ -46,7 +54,7 @@ impl Stored {
     /// Reads the message at `offset`.
     pub fn frame(&self, offset: i64) -> Result<OwnedFrame> {
         let at = usize::try_from(offset - self.base).unwrap_or(usize::MAX);
-        self.parse()?.read_frame(at).map_err(|e| self.damaged(&e.to_string(), e.kind()))
+        self.parse_to_decompress(TARGET_BLOCK_BYTES)?.read_frame(at).map_err(|e| self.damaged(&e.to_string(), e.kind()))
     }
 
     pub fn damaged(&self, what: &str, kind: ErrorKind) -> crate::error::Error {

@@ -2,6 +2,7 @@
 //! `-- --nocapture` shows all figures.
 
 mod backlog;
+mod batches;
 mod cancel_and_timers;
 mod dead_letters;
 mod dedup;

@@ -47,9 +47,9 @@ pub fn forget_first_offsets() {
     });
 }
 
-/// Maximum uncompressed size in bytes of a segment with several messages. A larger one would not fit into the segment
-/// cache, so each small pop would decompress it again.
-const SEGMENT_BYTES: usize = 448 << 10;
+/// Maximum uncompressed size of a segment with several messages, because each consumer reads all of it for one message.
+/// Blocks of this size are compressed separately anyway.
+const SEGMENT_BYTES: usize = queen_core::segment::TARGET_BLOCK_BYTES;
 /// What a message adds to a segment besides its texts, at most.
 const MESSAGE_BYTES: usize = 64;
 

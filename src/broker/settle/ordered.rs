@@ -25,7 +25,7 @@ pub(super) fn acks(
     }
     let (after, end) = delivered(consumer, cursor);
     let stored = span_segments(consumer.tables, cursor.pid, after, end)?;
-    let span = Span::new(&stored, after, end, acks.len())?;
+    let span = Span::new(&stored, after, end)?;
     let mut items = Vec::with_capacity(acks.len());
     for ack in acks {
         let position = match span.find(ack.transaction_id)? {
@@ -145,7 +145,7 @@ pub(super) fn is_in_lease(consumer: &Consumer<'_>, cursor: &Cursor, lease: u128,
     let (after, end) = delivered(consumer, cursor);
     let stored = span_segments(consumer.tables, cursor.pid, after, end)?;
     let is_skipped = |position| matches!(position, AckedOffset::At(offset) if offset > cursor.committed);
-    Ok(Span::new(&stored, after, end, 1)?.find(transaction_id)?.is_some()
+    Ok(Span::new(&stored, after, end)?.find(transaction_id)?.is_some()
         || (after > cursor.committed && is_skipped(find_outside(consumer, cursor, after, transaction_id)?)))
 }
 
@@ -160,7 +160,7 @@ pub(super) fn find_leased(
         return Ok(None);
     }
     let (after, end) = delivered(consumer, cursor);
-    Span::new(&span_segments(consumer.tables, cursor.pid, after, end)?, after, end, 1)?.find(transaction_id)
+    Span::new(&span_segments(consumer.tables, cursor.pid, after, end)?, after, end)?.find(transaction_id)
 }
 
 /// Returns the offset before the first message that the lease has delivered, and that of the last one. A conflating

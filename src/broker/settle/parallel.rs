@@ -7,6 +7,7 @@ use crate::broker::groups::activity;
 use crate::broker::outcomes::results;
 use crate::broker::position::progress::State;
 use crate::broker::position::{Consumer, ConsumerRows};
+use crate::broker::storage::segment_cache::ClaimedSegment;
 use crate::broker::storage::{delivery_hints, find_message};
 use crate::error::Result;
 use crate::pg::row::{IfLocked, Lock};
@@ -14,7 +15,6 @@ use crate::pg::table::Tables;
 use crate::pg::{clock, transaction};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::queue;
-use crate::tables::segment::Stored;
 use crate::tables::subscription;
 use queen_core::delivery::ack::{ALREADY_COMMITTED, AckResult, INVALID_LEASE, Status, UNRESOLVABLE, Verdict, judge};
 use queen_core::delivery::parallel::without;
@@ -38,7 +38,7 @@ fn try_acks(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[Ack<'_>]) -> R
         return Ok(Some(vec![refused(INVALID_LEASE); acks.len()]));
     }
     let stored = stored(tables, &leased)?;
-    let spans = spans(&leased, &stored, acks.len())?;
+    let spans = spans(&leased, &stored)?;
     // Maps the offset of each acknowledged message to its index in `acks`, with one map per `delivery` row.
     let mut acked: Vec<BTreeMap<i64, usize>> = vec![BTreeMap::new(); leased.len()];
     let mut places = Vec::with_capacity(acks.len());
@@ -106,7 +106,7 @@ pub fn lock_acknowledged(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[A
     loop {
         let leased = leased(consumer, lease);
         let stored = stored(tables, &leased)?;
-        let spans = spans(&leased, &stored, acks.len())?;
+        let spans = spans(&leased, &stored)?;
         let mut acknowledged = BTreeSet::new();
         for ack in acks {
             acknowledged.extend(find(&spans, ack.transaction_id)?.map(|(at, _)| at));
@@ -118,12 +118,12 @@ pub fn lock_acknowledged(consumer: &Consumer<'_>, lease: Option<u128>, acks: &[A
 }
 
 /// Reads the stored messages for each offset range in `deliveries`.
-fn stored(tables: &Tables, deliveries: &[Delivery]) -> Result<Vec<Vec<Stored>>> {
+fn stored(tables: &Tables, deliveries: &[Delivery]) -> Result<Vec<Vec<ClaimedSegment>>> {
     deliveries.iter().map(|one| span_segments(tables, one.pid, one.first - 1, one.last)).collect()
 }
 
-fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<Stored>], ids: usize) -> Result<Vec<Span<'s>>> {
-    deliveries.iter().zip(stored).map(|(one, stored)| Span::new(stored, one.first - 1, one.last, ids)).collect()
+fn spans<'s>(deliveries: &[Delivery], stored: &'s [Vec<ClaimedSegment>]) -> Result<Vec<Span<'s>>> {
+    deliveries.iter().zip(stored).map(|(one, stored)| Span::new(stored, one.first - 1, one.last)).collect()
 }
 
 /// Searches the message ranges `spans` for the message that its producer has named `transaction_id`, and returns the
@@ -322,5 +322,5 @@ pub(super) fn find_leased(
 ) -> Result<Option<(u128, i64)>> {
     let leased = leased(consumer, among);
     let stored = stored(consumer.tables, &leased)?;
-    Ok(find(&spans(&leased, &stored, 1)?, transaction_id)?.and_then(|(at, offset)| Some((leased[at].lease?, offset))))
+    Ok(find(&spans(&leased, &stored)?, transaction_id)?.and_then(|(at, offset)| Some((leased[at].lease?, offset))))
 }

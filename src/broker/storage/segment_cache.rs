@@ -5,15 +5,17 @@
 use crate::error::Result;
 use crate::tables::segment::{Head, Stored};
 use queen_core::delivery::lease_keys::{Key, LeaseKeys};
-use queen_core::segment::{Frame, OwnedFrame, transaction_hash};
+use queen_core::segment::{DecompressedSegment, Frame, OwnedFrame, transaction_hash};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Maximum number of payload bytes in the cache of a backend.
 const MAX_BYTES: usize = 4 << 20;
+/// The cache is searched in order.
+const MAX_SEGMENTS: usize = 256;
 
-type Frames = Rc<Vec<OwnedFrame>>;
+pub type Frames = Rc<Vec<OwnedFrame>>;
 
 struct CachedSegment {
     pid: i64,
@@ -71,24 +73,33 @@ impl ClaimedSegment {
         }
     }
 
+    /// Returns the offsets `first..=last` that the segment has, each with its transaction id. Decompresses nothing.
+    pub fn keys(&self, first: i64, last: i64) -> Result<impl Iterator<Item = (i64, Key)>> {
+        let (parsed, frames) = match &self.content {
+            Content::Stored(stored) => (Some(stored.parse()?), &[][..]),
+            Content::Decoded(frames) => (None, &frames[..]),
+        };
+        Ok((self.base.max(first)..=self.end.min(last)).filter_map(move |offset| {
+            let i = (offset - self.base) as usize;
+            let (id, hash) = match &parsed {
+                Some(parsed) => (parsed.id(i)?, parsed.hash(i).filter(|&hash| hash != 0)),
+                None => (frames.get(i)?.id, frames[i].transaction_id.as_deref().map(transaction_hash)),
+            };
+            Some((offset, hash.map_or(Key::MessageId(id), Key::Chosen)))
+        }))
+    }
+
     /// Adds the transaction ids at the offsets `first..=last` to `keys`, and stops at the first offset that repeats one.
     pub fn first_repeat(&self, pid: i64, first: i64, last: i64, keys: &mut LeaseKeys) -> Result<Option<i64>> {
-        let mut offsets = self.base.max(first)..=self.end.min(last);
-        let mut find = |key_at: &dyn Fn(usize) -> Option<Key>| {
-            offsets.find(|offset| key_at((offset - self.base) as usize).is_some_and(|key| !keys.add(pid, key)))
-        };
-        Ok(match &self.content {
-            Content::Stored(stored) => {
-                let parsed = stored.parse()?;
-                find(&|i| {
-                    parsed.hash(i).filter(|&hash| hash != 0).map(Key::Chosen).or(parsed.id(i).map(Key::MessageId))
-                })
-            }
-            Content::Decoded(frames) => find(&|i| {
-                let OwnedFrame { id, transaction_id, .. } = frames.get(i)?;
-                Some(transaction_id.as_deref().map_or(Key::MessageId(*id), |text| Key::Chosen(transaction_hash(text))))
-            }),
-        })
+        Ok(self.keys(first, last)?.find(|&(_, key)| !keys.add(pid, key)).map(|(offset, _)| offset))
+    }
+
+    /// Returns all messages, and caches them if there are several.
+    pub fn decode(&self) -> Result<Frames> {
+        match &self.content {
+            Content::Decoded(frames) => Ok(frames.clone()),
+            Content::Stored(stored) => keep(stored, &stored.open()?),
+        }
     }
 
     /// Finds how many messages at the offsets `from..=upto` fit into `limit` bytes. Returns the offset of the last
@@ -130,7 +141,7 @@ pub fn size(frame: &Frame<'_>) -> usize {
 pub fn load(pid: i64, head: Head, load: impl FnOnce() -> Stored) -> ClaimedSegment {
     let known = CACHE.with_borrow(|kept| {
         kept.iter()
-            .find(|k| k.pid == pid && k.base == head.base && k.created_at == head.created_at)
+            .rfind(|k| k.pid == pid && k.base == head.base && k.created_at == head.created_at)
             .map(|k| k.frames.clone())
     });
     let content = known.map_or_else(|| Content::Stored(load()), Content::Decoded);
@@ -149,7 +160,9 @@ pub fn cached_message(pid: i64, base: i64, created_at: i64, offset: i64) -> Opti
 /// retention may have deleted it since it was cached.
 pub fn base_of(pid: i64, offset: i64) -> Option<i64> {
     CACHE.with_borrow(|kept| {
-        kept.iter().find(|k| k.pid == pid && (k.base..k.base + k.frames.len() as i64).contains(&offset)).map(|k| k.base)
+        kept.iter()
+            .rfind(|k| k.pid == pid && (k.base..k.base + k.frames.len() as i64).contains(&offset))
+            .map(|k| k.base)
     })
 }
 
@@ -162,7 +175,6 @@ pub fn single(stored: &Stored, offset: i64) -> Result<ClaimedSegment> {
 /// Calls `visit` with the segment's messages at the offsets `first..=last`. Caches a segment that extends beyond the
 /// offset `last`, because the next pop needs its remaining messages.
 pub fn each_frame(
-    pid: i64,
     segment: &ClaimedSegment,
     first: i64,
     last: i64,
@@ -184,11 +196,7 @@ pub fn each_frame(
                 visit(offset, &frame((offset - segment.base) as usize)?)?;
             }
             if last < segment.end && stored.data.len() * 8 < MAX_BYTES {
-                let mut frames = Vec::with_capacity(stored.frames as usize);
-                for i in 0..stored.frames as usize {
-                    frames.push(frame(i)?.to_owned_frame());
-                }
-                store(pid, segment, frames);
+                keep(stored, &opened)?;
             }
         }
     }
@@ -200,20 +208,23 @@ pub fn clear() {
     CACHE.with_borrow_mut(VecDeque::clear);
 }
 
-fn store(pid: i64, segment: &ClaimedSegment, frames: Vec<OwnedFrame>) {
-    let bytes = frames.iter().map(|f| f.payload.len() + 128).sum();
-    if bytes > MAX_BYTES {
-        return;
+fn keep(stored: &Stored, opened: &DecompressedSegment<'_>) -> Result<Frames> {
+    let frames = (0..stored.frames as usize).map(|i| Ok(stored.frame_of(opened, i)?.to_owned_frame()));
+    let frames: Frames = Rc::new(frames.collect::<Result<_>>()?);
+    let bytes = frames.iter().map(|f| size(&f.as_frame()) + size_of::<OwnedFrame>()).sum();
+    if bytes > MAX_BYTES || frames.len() == 1 {
+        return Ok(frames);
     }
     CACHE.with_borrow_mut(|kept| {
         let mut total: usize = kept.iter().map(|k| k.bytes).sum::<usize>() + bytes;
-        while total > MAX_BYTES {
+        while total > MAX_BYTES || kept.len() >= MAX_SEGMENTS {
             match kept.pop_front() {
                 Some(old) => total -= old.bytes,
                 None => break,
             }
         }
-        let ClaimedSegment { base, created_at, .. } = *segment;
-        kept.push_back(CachedSegment { pid, base, created_at, bytes, frames: Rc::new(frames) });
+        let Stored { pid, base, created_at, .. } = *stored;
+        kept.push_back(CachedSegment { pid, base, created_at, bytes, frames: frames.clone() });
     });
+    Ok(frames)
 }

@@ -90,25 +90,19 @@ impl Reader<'_> {
         let options = self.consumer.options();
         let may_span = options.rate_limit == 0 && options.concurrency == 0 && options.partition_concurrency == 0;
         for segment in &found.segments {
-            segment_cache::each_frame(
-                self.consumer.partition.pid,
-                segment,
-                found.first,
-                found.last,
-                |offset, frame| {
-                    if !has_ended {
-                        let (payload, is_encrypted) = selection.opener.open(frame.payload, frame.encrypted)?;
-                        let (_, route) = selection.interest.route(frame, &payload, is_encrypted);
-                        if may_span && route == Route::Pass && matches!(run, Some((Route::Batch { .. }, _))) {
-                            selection.interest.has_spanned.set(true);
-                            return Ok(());
-                        }
-                        has_ended = run.is_some_and(|(earlier, _)| earlier != route);
-                        run = if has_ended { run } else { Some((route, offset)) };
+            segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
+                if !has_ended {
+                    let (payload, is_encrypted) = selection.opener.open(frame.payload, frame.encrypted)?;
+                    let (_, route) = selection.interest.route(frame, &payload, is_encrypted);
+                    if may_span && route == Route::Pass && matches!(run, Some((Route::Batch { .. }, _))) {
+                        selection.interest.has_spanned.set(true);
+                        return Ok(());
                     }
-                    Ok(())
-                },
-            )?;
+                    has_ended = run.is_some_and(|(earlier, _)| earlier != route);
+                    run = if has_ended { run } else { Some((route, offset)) };
+                }
+                Ok(())
+            })?;
         }
         let Some((route, last)) = run else { return Ok(Selected::Deliver) };
         let length = last - found.first + 1;

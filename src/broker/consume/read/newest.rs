@@ -69,7 +69,7 @@ impl Reader<'_> {
 /// `message` has a single offset.
 fn is_replay(pid: i64, message: &ClaimedSegment) -> Result<bool> {
     let mut is_replay = false;
-    segment_cache::each_frame(pid, message, message.base, message.end, |_, frame| {
+    segment_cache::each_frame(message, message.base, message.end, |_, frame| {
         is_replay = frame.by_broker && has_replay_prefix(&frame.transaction_id_text());
         Ok(())
     })?;

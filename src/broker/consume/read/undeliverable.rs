@@ -48,7 +48,7 @@ impl Reader<'_> {
         let pid = self.consumer.partition.pid;
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
-            segment_cache::each_frame(pid, segment, found.first, found.last, |offset, frame| {
+            segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
                 match (self.cause(range, offset, frame.headers), deliver) {
                     (Some(cause), None) => front.push((offset, cause)),
                     (Some(_), Some((first, last))) if last == i64::MAX => deliver = Some((first, offset - 1)),
