@@ -2,6 +2,7 @@
 //! a time may run. PostgreSQL releases this module's locks when the transaction ends.
 #![allow(unsafe_code)]
 
+use crate::pg::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::database;
 use crate::pg::row::IfLocked;
 use pgrx::pg_sys;
@@ -62,9 +63,20 @@ pub enum Resource {
     Appending(i64),
 }
 
-pub(super) fn tag(what: &Resource) -> pg_sys::LOCKTAG {
+impl Resource {
+    /// Returns whether each pop or push may take this lock for a moment.
+    fn is_brief(self) -> bool {
+        matches!(self, Self::ParallelCursor(..) | Self::Concurrency(_) | Self::PartitionKey(_))
+    }
+
+    pub fn bell(self) -> Bell {
+        Bell::Lock(key(&self))
+    }
+}
+
+fn key(what: &Resource) -> u64 {
     let mix = |kind: u64, a: u64| (a ^ (kind << 60)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17);
-    let key = match *what {
+    match *what {
         Resource::Queue(hash) => mix(0, hash),
         Resource::Partitions(qid) => mix(1, qid as u64),
         Resource::Cursor(gid, pid) => mix(2, (gid as u64).rotate_left(36) ^ pid as u64),
@@ -83,7 +95,11 @@ pub(super) fn tag(what: &Resource) -> pg_sys::LOCKTAG {
         Resource::ParallelOption(qid) => mix(12, qid as u64),
         Resource::Concurrency(gid) => mix(10, gid as u64),
         Resource::MoveParallelCursor(gid) => mix(9, gid as u64),
-    };
+    }
+}
+
+pub(super) fn tag(what: &Resource) -> pg_sys::LOCKTAG {
+    let key = key(what);
     pg_sys::LOCKTAG {
         locktag_field1: database::current().to_u32(),
         locktag_field2: (key >> 32) as u32,
@@ -96,11 +112,22 @@ pub(super) fn tag(what: &Resource) -> pg_sys::LOCKTAG {
 
 /// Takes an exclusive lock. Returns `false` if another session has the lock and `if_locked` says not to wait.
 pub fn lock(what: Resource, if_locked: IfLocked) -> bool {
-    acquire(what, pg_sys::ExclusiveLock, if_locked)
+    let take = |if_locked| acquire(what, pg_sys::ExclusiveLock, if_locked);
+    if if_locked == IfLocked::Skip || !what.is_brief() {
+        return take(if_locked);
+    }
+    take(IfLocked::Skip) || {
+        let wait = Wait::begin();
+        wait.listen(what.bell(), SILENCE_MS, || take(IfLocked::Skip).then_some(())).is_some()
+            || wait.queue(|| take(IfLocked::Wait))
+    }
 }
 
 /// Takes a shared lock. Returns `false` if another session has the exclusive lock and `if_locked` says not to wait.
 pub fn share(what: Resource, if_locked: IfLocked) -> bool {
+    if what.is_brief() {
+        what.bell().ring_at_end();
+    }
     acquire(what, pg_sys::ShareLock, if_locked)
 }
 
@@ -158,4 +185,7 @@ impl Drop for Guard {
 fn release(what: Resource, mode: u32) {
     // SAFETY: the lock tag is on the stack, and PostgreSQL only warns if the lock is not held.
     unsafe { pg_sys::LockRelease(&tag(&what), mode as i32, false) };
+    if what.is_brief() {
+        what.bell().ring();
+    }
 }

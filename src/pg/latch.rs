@@ -29,3 +29,18 @@ pub fn wait_latch(milliseconds: i64) {
         pg_sys::ResetLatch(pg_sys::MyLatch);
     }
 }
+
+/// Sleeps for less than the millisecond that a latch needs, with the same wait event.
+pub fn pause(time: std::time::Duration) {
+    // SAFETY: the pointer always leads to this process's wait event.
+    let report = |event| unsafe { pg_sys::my_wait_event_info.write_volatile(event) };
+    report(pg_sys::PG_WAIT_EXTENSION);
+    std::thread::sleep(time);
+    report(0);
+}
+
+/// Returns whether a cancel, a termination or another interrupt is pending.
+pub fn is_interrupted() -> bool {
+    // SAFETY: the variable belongs to this process. A signal handler may set it at any time.
+    unsafe { (&raw const pg_sys::InterruptPending).read_volatile() != 0 }
+}

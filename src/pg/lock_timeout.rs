@@ -38,6 +38,12 @@ pub fn with_lock_timeout<T>(timeout: Duration, work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// Returns the session's `lock_timeout`, if it has one.
+pub fn of_session_ms() -> Option<i64> {
+    // SAFETY: this is a global variable of this process, which has only one thread.
+    Some(i64::from(unsafe { pg_sys::LockTimeout })).filter(|&limit| limit > 0)
+}
+
 /// For so long, [`yielding`] lets go before another transaction would look for a deadlock. Then it waits ever longer,
 /// because a stream of slow transactions would otherwise keep it out for ever.
 const POLITE_FOR: Duration = Duration::from_secs(30);

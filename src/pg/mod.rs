@@ -3,6 +3,7 @@
 pub mod advisory_lock;
 pub mod append_offers;
 mod area;
+pub mod bell;
 pub mod cancel_timer;
 pub mod change_log;
 pub mod clock;

@@ -5,7 +5,7 @@
 
 use crate::pg::area::Area;
 use crate::pg::{
-    append_offers, change_log, consumer_times, early_release, hint_times, retry_counts, rollback_times, waiters,
+    append_offers, bell, change_log, consumer_times, early_release, hint_times, retry_counts, rollback_times, waiters,
     worker_times,
 };
 use pgrx::pg_sys;
@@ -14,6 +14,8 @@ static AREAS: &[&dyn Area] = &[
     &append_offers::HEADS,
     &append_offers::SLOTS,
     &append_offers::WAITING_OFFERS,
+    &bell::COUNTS,
+    &bell::SLEEPERS,
     &change_log::ASLEEP,
     &change_log::LOG,
     &consumer_times::BUCKETS,

@@ -13,8 +13,8 @@ use crate::error::{Error, Result};
 pub(super) use crate::pg::xact::wait_for;
 pub use crate::pg::xact::{nest_level, old_snapshot};
 use crate::pg::{
-    append_offers, change_log, clock, commit_durability, early_release, error, out_of_memory, statement_snapshot, turn,
-    waiters, worker_times,
+    append_offers, bell, change_log, clock, commit_durability, early_release, error, out_of_memory, statement_snapshot,
+    turn, waiters, worker_times,
 };
 use pgrx::pg_sys;
 use std::cell::RefCell;
@@ -452,6 +452,7 @@ unsafe extern "C-unwind" fn on_release(
     {
         return;
     }
+    bell::after_locks();
     if turn::has_predecessors() {
         guarded(|| {
             turn::wait_after_commit();

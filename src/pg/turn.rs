@@ -6,17 +6,15 @@
 #![allow(unsafe_code)]
 
 use crate::pg::advisory_lock::{self, Resource};
-use crate::pg::latch::wait_latch;
+use crate::pg::bell::{Bell, SILENCE_MS, Wait};
+use crate::pg::latch::{is_interrupted, wait_latch};
 use crate::pg::row::{IfLocked, Lock, Tid, block_of};
-use crate::pg::{clock, xact};
+use crate::pg::xact;
 use pgrx::pg_sys;
 use std::cell::RefCell;
 
 /// Further partitions of a transaction get row locks, which need no room in PostgreSQL's lock table.
 const MAX_TURNS: usize = 8;
-/// How often an append sleeps and tries again before it queues for the turn. The pauses double from 0.1 ms. A queue
-/// hands the turn to a process that sleeps, and all others then queue behind it.
-const TRIES: u32 = 7;
 const EXCLUSIVE: pg_sys::LOCKMODE = pg_sys::ExclusiveLock as pg_sys::LOCKMODE;
 
 struct Turn {
@@ -55,17 +53,18 @@ pub(super) fn take(table: pg_sys::Relation, tid: Tid, pid: i64, if_locked: IfLoc
             if matches!(row_state(table, tid, pid), RowState::Unknown) {
                 return None;
             }
-            if !acquire_patiently(&tag, if_locked) {
+            if !acquire_patiently(&tag, pid, if_locked) {
                 return Some(Lock::Busy);
             }
         }
         let marked = mark(table, tid, pid, if_locked);
         if marked != Some(Lock::Held) {
-            release(&tag);
+            release(&tag, pid);
         }
         marked
     });
     if lock == Some(Lock::Held) {
+        Bell::End(own_backend()).ring_at_end();
         STATE.with_borrow_mut(|state| state.turns.push(Turn { pid, tag, level: xact::nest_level() }));
     }
     lock
@@ -117,7 +116,7 @@ pub fn keep() {
 /// Lets the next appends begin, just before the commit.
 pub(super) fn pass_on() {
     let turns = STATE.with_borrow_mut(|state| if state.keeps_turns { Vec::new() } else { state.turns.split_off(0) });
-    turns.iter().for_each(|turn| for_transaction(|| release(&turn.tag)));
+    turns.iter().for_each(|turn| for_transaction(|| release(&turn.tag, turn.pid)));
 }
 
 pub(super) fn has_predecessors() -> bool {
@@ -137,55 +136,54 @@ pub(super) fn wait_in_transaction() {
 /// needs the lock of `NOTIFY`. No error may be raised here, so a cancel or `lock_timeout` ends the wait with a warning.
 pub(super) fn wait_after_commit() {
     let predecessors = STATE.with_borrow_mut(|state| std::mem::take(&mut state.predecessors));
-    let mut pauses = Pauses::default();
+    let wait = Wait::begin();
+    // The newest one probably ends last.
     for other in predecessors.into_iter().rev() {
         // SAFETY: without `wait`, `VirtualXactLock` only looks at the other process.
-        while unsafe { !pg_sys::VirtualXactLock(other, false) } {
-            if !pauses.sleep() {
+        let has_ended = || unsafe { pg_sys::VirtualXactLock(other, false) }.then_some(());
+        while has_ended().or_else(|| wait.listen(Bell::End(backend_of(other)), SILENCE_MS, has_ended)).is_none() {
+            if take_cancel() || wait.left_ms().is_some_and(|left| left <= 0) {
                 pgrx::warning!(
                     "the transaction has committed, but consumers get its messages only when an earlier push to the \
                      same partition has ended"
                 );
                 return;
             }
+            // Any other interrupt stays pending until the commit returns, and keeps `listen` from sleeping.
+            if is_interrupted() {
+                wait_latch(1);
+            }
         }
     }
 }
 
-/// Polling wakes all successors of a commit at once, while a lock would wake them one after the other.
-#[derive(Default)]
-struct Pauses {
-    count: i64,
-    began: Option<i64>,
+/// Returns whether the session was cancelled or terminated.
+fn take_cancel() -> bool {
+    // SAFETY: these variables belong to this process. A signal handler may set the two flags at any time.
+    unsafe {
+        let is_cancelled = (&raw const pg_sys::QueryCancelPending).read_volatile() != 0;
+        // After the client's own commit, an error would say that it has failed. A procedure has more to cancel.
+        if is_cancelled && pg_sys::ActivePortal.is_null() {
+            pg_sys::QueryCancelPending = 0;
+        }
+        is_cancelled || (&raw const pg_sys::ProcDiePending).read_volatile() != 0
+    }
 }
 
-impl Pauses {
-    /// Sleeps a little longer than the last time. Returns `false` if the wait must end.
-    fn sleep(&mut self) -> bool {
-        let now = clock::steady();
-        let waited = now - *self.began.get_or_insert(now);
-        // SAFETY: these variables belong to this process. A signal handler may set the two flags at any time.
-        unsafe {
-            let is_cancelled = (&raw const pg_sys::QueryCancelPending).read_volatile() != 0;
-            // After the client's own commit, an error would say that it has failed. A procedure has more to cancel.
-            if is_cancelled && pg_sys::ActivePortal.is_null() {
-                pg_sys::QueryCancelPending = 0;
-            }
-            let timeout = i64::from(pg_sys::LockTimeout) * 1000;
-            if is_cancelled
-                || (&raw const pg_sys::ProcDiePending).read_volatile() != 0
-                || (1..=waited).contains(&timeout)
-            {
-                return false;
-            }
-        }
-        self.count += 1;
-        match self.count {
-            ..=2 => std::thread::yield_now(),
-            3..50 => std::thread::sleep(std::time::Duration::from_micros(20 * self.count as u64)),
-            _ => wait_latch((self.count / 50).min(5)),
-        }
-        true
+fn backend_of(transaction: pg_sys::VirtualTransactionId) -> i32 {
+    #[cfg(any(feature = "pg15", feature = "pg16"))]
+    return transaction.backendId;
+    #[cfg(not(any(feature = "pg15", feature = "pg16")))]
+    return transaction.procNumber;
+}
+
+fn own_backend() -> i32 {
+    // SAFETY: the variable is set once, when the process starts.
+    unsafe {
+        #[cfg(any(feature = "pg15", feature = "pg16"))]
+        return pg_sys::MyBackendId;
+        #[cfg(not(any(feature = "pg15", feature = "pg16")))]
+        return pg_sys::MyProcNumber;
     }
 }
 
@@ -201,7 +199,7 @@ pub(super) fn savepoint_rolled_back(level: i32) {
 /// Forgets the turns when the transaction ends. Only a commit still needs its predecessors.
 pub(super) fn end_transaction(has_committed: bool) {
     STATE.with_borrow_mut(|state| {
-        state.turns.clear();
+        state.turns.drain(..).for_each(|turn| Bell::Turn(turn.pid).ring_at_end());
         state.keeps_turns = false;
         if !has_committed {
             state.predecessors.clear();
@@ -229,17 +227,17 @@ fn acquire(tag: &pg_sys::LOCKTAG, if_locked: IfLocked) -> bool {
     result != pg_sys::LockAcquireResult::LOCKACQUIRE_NOT_AVAIL
 }
 
-fn acquire_patiently(tag: &pg_sys::LOCKTAG, if_locked: IfLocked) -> bool {
-    let try_later = |round: u32| {
-        std::thread::sleep(std::time::Duration::from_micros(100_u64 << round));
-        acquire(tag, IfLocked::Skip)
-    };
-    (0..TRIES).any(try_later) || acquire(tag, if_locked)
+/// Even a caller that would skip the partition listens for a moment, because a turn is mostly passed on at once.
+fn acquire_patiently(tag: &pg_sys::LOCKTAG, pid: i64, if_locked: IfLocked) -> bool {
+    let wait = Wait::begin();
+    wait.listen(Bell::Turn(pid), SILENCE_MS, || acquire(tag, IfLocked::Skip).then_some(())).is_some()
+        || wait.queue(|| acquire(tag, if_locked))
 }
 
-fn release(tag: &pg_sys::LOCKTAG) {
+fn release(tag: &pg_sys::LOCKTAG, pid: i64) {
     // SAFETY: PostgreSQL only warns if the lock is not held.
     unsafe { pg_sys::LockRelease(tag, EXCLUSIVE, false) };
+    Bell::Turn(pid).ring();
 }
 
 /// Runs `work` with the locks belonging to the (sub)transaction. Those of a portal could not be released at the commit.

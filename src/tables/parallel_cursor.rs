@@ -84,13 +84,40 @@ pub fn exists(tables: &Tables, gid: i64, pid: i64) -> bool {
     scan_from(&tables.parallel_cursor().borrow(), gid, pid, 0, Visibility::IncludingUncommitted).backward().is_some()
 }
 
-/// Returns version number `row` of a group's cursor, committed or not.
-pub fn row(tables: &Tables, gid: i64, pid: i64, row: i64) -> Option<Newest> {
-    let table = tables.parallel_cursor().borrow();
-    let keys = [eq(1, Value::Int8(gid)), eq(2, Value::Int8(pid)), eq(3, Value::Int8(row))];
-    let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
-    let found = scan.forward().map(|row| from_row(&row))?;
-    Some(Newest::of(&scan, found))
+/// A version whose pop a newer one lists.
+#[derive(Clone, Copy)]
+pub struct Listed {
+    pub writer: Writer,
+    pub other: Option<InProgress>,
+    pub tid: Tid,
+}
+
+/// Rows whose numbers are further apart than this get a scan each, which does not read the dead rows between them.
+const MAX_STEP: i64 = 16;
+
+/// Returns a lookup for the rows that `newest` lists. It finds nothing for a pop that was rolled back.
+pub fn listed(tables: &Tables, gid: i64, pid: i64, newest: &Newest) -> impl Fn(i64) -> Option<Listed> + use<> {
+    let (own_row, own) = (newest.received.row, Listed { writer: newest.writer, other: newest.other, tid: newest.tid });
+    let mut rows: Vec<i64> =
+        newest.received.taken.iter().map(|taken| taken.row).filter(|&row| row != own_row).collect();
+    rows.sort_unstable();
+    let (table, mut found) = (tables.parallel_cursor().borrow(), Vec::with_capacity(rows.len()));
+    for near in rows.chunk_by(|a, b| b - a <= MAX_STEP) {
+        let keys = [
+            eq(1, Value::Int8(gid)),
+            eq(2, Value::Int8(pid)),
+            cmp(3, Compare::GreaterOrEqual, Value::Int8(near[0])),
+            cmp(3, Compare::LessOrEqual, Value::Int8(near[near.len() - 1])),
+        ];
+        let mut scan = table.scan(0, &keys, Visibility::IncludingUncommitted);
+        while let Some((row, tid)) = scan.forward().map(|row| (row.int8(2), row.tid)) {
+            found.push((row, Listed { writer: scan.writer(), other: scan.open_writer(), tid }));
+        }
+    }
+    move |row| match found.get(found.partition_point(|&(other, _)| other < row)) {
+        Some(&(other, listed)) if other == row => Some(listed),
+        _ => (row == own_row).then_some(own),
+    }
 }
 
 /// Returns the newest version that is committed, or that this transaction has written.

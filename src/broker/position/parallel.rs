@@ -65,11 +65,12 @@ impl<'a> HeldReceived<'a> {
             self.moved_by = newest.origin;
         }
         self.replaced.extend((newest.writer != Writer::Running).then_some(newest.tid));
+        let listed = parallel_cursor::listed(tables, gid, pid, newest);
         (self.received, self.rolled_back) = newest.received.next(|row| {
             if row == newest.received.row {
                 return newest.writer;
             }
-            let Some(older) = parallel_cursor::row(tables, gid, pid, row) else { return Writer::RolledBack };
+            let Some(older) = listed(row) else { return Writer::RolledBack };
             self.replaced.extend((older.writer != Writer::Running).then_some(older.tid));
             older.writer
         });
@@ -179,8 +180,10 @@ pub(super) fn uncommitted(consumer: &Consumer<'_>, received: Received, now: i64)
 /// Returns the ranges that other open transactions have taken, each with its transaction.
 fn taken_by_others(consumer: &Consumer<'_>) -> impl Iterator<Item = (i64, i64, InProgress)> {
     let (tables, (gid, pid)) = (consumer.tables, consumer.ids());
-    let taken = parallel_cursor::newest(tables, gid, pid).into_iter().flat_map(|newest| newest.received.taken);
-    taken.filter_map(move |one| Some((one.first, one.last, parallel_cursor::row(tables, gid, pid, one.row)?.other?)))
+    parallel_cursor::newest(tables, gid, pid).into_iter().flat_map(move |newest| {
+        let listed = parallel_cursor::listed(tables, gid, pid, &newest);
+        newest.received.taken.into_iter().filter_map(move |one| Some((one.first, one.last, listed(one.row)?.other?)))
+    })
 }
 
 /// Returns the other open transaction that has moved the position past `offset`, by a pop or a cancel.
@@ -227,10 +230,9 @@ pub(super) fn outlook(consumer: &Consumer<'_>, now: i64, redeliveries: Redeliver
     if Guard::shared(Resource::MoveParallelCursor(gid), IfLocked::Skip).is_none() {
         return Some(Outlook::in_use_until(now + IN_USE_RECHECK));
     }
-    let mut may_roll_back = false;
+    let (listed, mut may_roll_back) = (parallel_cursor::listed(tables, gid, pid, &newest), false);
     let (_, rolled_back) = newest.received.next(|row| {
-        let older = (row != newest.received.row).then(|| parallel_cursor::row(tables, gid, pid, row));
-        let Some(written) = older.as_ref().map_or(Some(&newest), Option::as_ref) else { return Writer::RolledBack };
+        let Some(written) = listed(row) else { return Writer::RolledBack };
         may_roll_back |= written.other.is_some();
         written.writer
     });
