@@ -61,12 +61,14 @@ pub enum Resource {
     Restore,
     /// The mark of a transaction that has had the turn of this partition: see [`super::turn`].
     Appending(i64),
+    /// The right to make the next shared append in a partition whose appends overlap. Nobody queues for it.
+    Sharing(i64),
 }
 
 impl Resource {
     /// Returns whether each pop or push may take this lock for a moment.
     fn is_brief(self) -> bool {
-        matches!(self, Self::ParallelCursor(..) | Self::Concurrency(_) | Self::PartitionKey(_))
+        matches!(self, Self::ParallelCursor(..) | Self::Concurrency(_) | Self::PartitionKey(_) | Self::Sharing(_))
     }
 
     pub fn bell(self) -> Bell {
@@ -87,6 +89,7 @@ fn key(what: &Resource) -> u64 {
         Resource::Schedules(tenant) => mix(4, ((tenant >> 64) as u64 ^ tenant as u64) << 8 | 0xff),
         Resource::Restore => mix(4, 3),
         Resource::Appending(pid) => mix(11, pid as u64),
+        Resource::Sharing(pid) => mix(13, pid as u64),
         Resource::Group(qid, name) => mix(5, (qid as u64).rotate_left(36) ^ name),
         Resource::GroupInUse(gid) => mix(15, gid as u64),
         Resource::Count(gid) => mix(6, gid as u64),

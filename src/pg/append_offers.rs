@@ -1,11 +1,8 @@
 //! Lets one transaction store the messages that several sessions push to the same partition (a shared append).
 //!
-//! This serves partitions whose appends do not overlap. If a session finds the partition locked, it **offers** its
-//! messages to other sessions: it writes them to shared memory. The session that locks the partition next takes the
-//! messages of waiting pushes from shared memory, and writes them together with its own messages. One commit then
-//! stores the messages of many producers, which would otherwise commit one after the other. A transaction that stores
-//! the messages of concurrent pushes tells their sessions whether it has committed. Each session whose messages another
-//! session has stored then waits until that commit is as durable as its own `synchronous_commit` demands.
+//! A session that would have to wait **offers** its messages in shared memory. The next one that gets the partition takes
+//! the offers, and writes them with its own messages. The offering sessions then wait until that commit is as durable as
+//! their `synchronous_commit` demands, and for its [predecessors](super::turn).
 //!
 //! - If a session stores the messages of a concurrent push along with its own, it stores all of them or none.
 //! - A transaction lets another session store its messages only if it has written nothing else, because it cannot roll
@@ -26,19 +23,19 @@
 //! ```
 #![allow(unsafe_code)]
 
-use super::commit_durability::{last_commit, level};
-use super::database;
+use super::bell::{self, Bell, SILENCE_MS, Wait};
+use super::commit_durability::{last_commit, level, wait_durable};
 use super::latch::{backends, my_slot, set_latch, wait_latch};
+use super::offered_messages::Messages;
 use super::row::Lock;
-use crate::pg::area::Shared;
+use super::{database, turn};
+use crate::pg::area::{self, Shared};
 use pgrx::pg_sys;
 use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 
-/// Maximum total size of the payloads that a push can hand to a concurrent push, to be stored in one commit, in bytes.
-const MAX_OFFERED_BYTES: usize = 4048;
-/// Maximum number of messages that a push can hand to a concurrent push, to be stored in one commit.
-const MAX_OFFERED_MESSAGES: usize = 16;
+/// An append with more open predecessors takes no offers.
+pub const MAX_PREDECESSORS: usize = 64;
 const MAX_OFFERS_PER_APPEND: usize = 128;
 /// How long a session waits for another session to store its messages before it falls back to storing them itself, in
 /// milliseconds. Once a concurrent push has begun to store a session's messages, the session waits for it without a
@@ -60,53 +57,29 @@ pub(super) struct Slot {
     database: AtomicU32,
     /// The `synchronous_commit` of the session that pushed the messages.
     level: AtomicI32,
-    offset: AtomicI64,
     /// The WAL position after the commit record of the transaction that has stored these messages.
     lsn: AtomicU64,
     messages: UnsafeCell<Messages>,
+    place: UnsafeCell<Place>,
 }
 
-/// The messages of one transaction, in a form that fits into shared memory. Memory that is filled with zeros is a
-/// valid, empty list of messages.
+/// Where an offer is stored.
 #[derive(Clone, Copy)]
-pub struct Messages {
-    count: usize,
-    ids: [u128; MAX_OFFERED_MESSAGES],
-    /// The payload of message `n` is `payloads[starts[n]..starts[n + 1]]`.
-    starts: [usize; MAX_OFFERED_MESSAGES + 1],
-    payloads: [u8; MAX_OFFERED_BYTES],
+struct Place {
+    offset: i64,
+    /// The number of offers in the append.
+    offers: usize,
+    predecessor_count: usize,
+    predecessors: [pg_sys::VirtualTransactionId; MAX_PREDECESSORS],
 }
 
-impl Messages {
-    pub const EMPTY: Messages = Messages { count: 0, ids: [0; _], starts: [0; _], payloads: [0; _] };
-
-    /// Adds a message, or returns `false` if that would exceed `MAX_OFFERED_MESSAGES` or `MAX_OFFERED_BYTES`.
-    pub fn add(&mut self, id: u128, payload: &[u8]) -> bool {
-        let start = self.starts[self.count];
-        let end = start + payload.len();
-        if self.count == MAX_OFFERED_MESSAGES || end > MAX_OFFERED_BYTES {
-            return false;
-        }
-        self.payloads[start..end].copy_from_slice(payload);
-        self.ids[self.count] = id;
-        self.count += 1;
-        self.starts[self.count] = end;
-        true
-    }
-
-    /// Returns the id and the payload of each message.
-    pub fn iter(&self) -> impl Iterator<Item = (u128, &[u8])> {
-        (0..self.count).map(|n| (self.ids[n], &self.payloads[self.starts[n]..self.starts[n + 1]]))
-    }
-}
-
-impl Default for Messages {
+impl Default for Place {
     fn default() -> Self {
-        Self::EMPTY
+        Self { offset: 0, offers: 0, predecessor_count: 0, predecessors: [Default::default(); _] }
     }
 }
 
-// SAFETY: the state in `HEADS` gives the cell to one process at a time.
+// SAFETY: the state in `HEADS` gives the cells to one process at a time.
 unsafe impl Sync for Slot {}
 
 /// The number of offers that nobody has taken.
@@ -119,21 +92,14 @@ pub(super) static SLOTS: Shared<Slot> = Shared::new(c"queen shared appends", bac
 /// `WAITING`. Two partitions can have the same hash, so a waiting push also writes its partition's full id to shared
 /// memory.
 fn tag(pid: i64) -> u64 {
-    (u64::from(database::current().to_u32()) << 32 ^ pid as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !STATE
+    area::hash(pid) & !STATE
 }
 
 pub enum Offer {
-    /// Another session has stored the caller's messages in the partition, starting at `offset`, and its commit record
-    /// ends at the WAL position `lsn`.
-    Stored {
-        offset: i64,
-        lsn: u64,
-    },
-    /// The caller has acquired the partition's lock and must store its messages itself.
-    Locked,
-    Gone,
-    /// The caller must wait for the partition's lock and then store its messages itself.
-    Wait,
+    /// Another session has committed the messages from `offset` on, as one of so many offers.
+    Stored { offset: i64, offers: usize },
+    /// The caller must store them itself. This is the result of its last attempt to lock.
+    Withdrawn(Lock),
 }
 
 /// This session's messages, while they wait in shared memory for another session to store them. Dropping this guard
@@ -180,11 +146,13 @@ impl Drop for PublishedOffer<'_> {
 
 /// Leaves this session's messages in shared memory, so that the next session to lock the partition can store them, and
 /// waits for the result. `try_lock` tries to lock the partition, but does not wait for the lock.
-pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) -> Offer {
-    let Some(waiting) = WAITING_OFFERS.get(0) else { return Offer::Wait };
+pub fn offer(pid: i64, messages: &Messages, wait: &Wait, bell: Bell, mut try_lock: impl FnMut() -> Lock) -> Offer {
+    let Some(waiting) = WAITING_OFFERS.get(0) else { return Offer::Withdrawn(Lock::Busy) };
     let (n, tag) = (my_slot(), tag(pid));
     // The slot may still have what an earlier process has abandoned.
-    let Some(head) = HEADS.all().get(n).filter(|head| head.load(SeqCst) == 0) else { return Offer::Wait };
+    let Some(head) = HEADS.all().get(n).filter(|head| head.load(SeqCst) == 0) else {
+        return Offer::Withdrawn(Lock::Busy);
+    };
     let slot = &SLOTS.all()[n];
     // SAFETY: this backend has not published its `Slot` in shared memory yet, so no other backend reads or writes it.
     unsafe { *slot.messages.get() = *messages };
@@ -194,43 +162,35 @@ pub fn offer(pid: i64, messages: &Messages, mut try_lock: impl FnMut() -> Lock) 
     head.store(tag | WAITING, SeqCst);
     waiting.fetch_add(1, SeqCst);
     let published = PublishedOffer { waiting, head, tag };
-    let until = super::clock::steady() + OFFER_TIMEOUT_MS * 1000;
-    let mut locked = false;
-    loop {
+    let mut lock = Lock::Busy;
+    wait.listen(bell, OFFER_TIMEOUT_MS, || {
+        let is_waiting = published.state() == WAITING;
+        if is_waiting {
+            lock = try_lock();
+        }
+        (!is_waiting || lock != Lock::Busy).then_some(())
+    });
+    while !published.withdraw() {
         match published.state() {
-            DONE => return Offer::Stored { offset: slot.offset.load(SeqCst), lsn: slot.lsn.load(SeqCst) },
-            RETURNED => return if locked { Offer::Locked } else { Offer::Wait },
-            // Another session is appending this session's messages along with its own, so wait for its commit. Ignore
-            // query cancellation while a concurrent push stores this session's messages along with its own, because the
-            // client would get an error although its messages are stored.
-            TAKEN if locked => std::hint::spin_loop(),
+            DONE => {
+                // SAFETY: the other session has written the place before it has set this state, and is done with the slot.
+                let place = unsafe { &*slot.place.get() };
+                turn::follow(&place.predecessors[..place.predecessor_count]);
+                wait_durable(slot.lsn.load(SeqCst));
+                return Offer::Stored { offset: place.offset, offers: place.offers };
+            }
+            RETURNED => break,
             // SAFETY: `ProcDiePending` is a global variable of this process, which a signal handler may set.
             TAKEN if unsafe { (&raw const pg_sys::ProcDiePending).read_volatile() } != 0 && published.abandon() => {
                 // As for a commit that waits for a standby, the client of a terminated session learns no outcome.
                 let message = c"terminating connection due to administrator command";
                 super::error::end_session(pgrx::PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN, message, None)
             }
-            TAKEN => wait_latch(10),
-            // Keep trying to lock the partition, unless a concurrent push gets the lock first and stores this session's
-            // messages along with its own. When a partition is unlocked, `wake_next` wakes one of the sessions that
-            // wait for it. No wake-up is lost: if the partition was unlocked before this session began to wait,
-            // `try_lock` succeeds.
-            _ => match try_lock() {
-                Lock::Held if published.withdraw() => return Offer::Locked,
-                Lock::Held => locked = true,
-                Lock::Gone if published.withdraw() => return Offer::Gone,
-                Lock::Gone => {}
-                // SAFETY: `InterruptPending` is a global variable of this process, which has only one thread.
-                Lock::Busy if unsafe { pg_sys::InterruptPending } != 0 || super::clock::steady() > until => {
-                    if published.withdraw() {
-                        pgrx::check_for_interrupts!();
-                        return Offer::Wait;
-                    }
-                }
-                Lock::Busy => wait_latch(10),
-            },
+            // A cancel is ignored, because the client would get an error although its messages are stored.
+            _ => wait_latch(SILENCE_MS),
         }
     }
+    Offer::Withdrawn(lock)
 }
 
 /// The messages of another session that this transaction is going to store.
@@ -250,43 +210,45 @@ pub fn any() -> bool {
     WAITING_OFFERS.get(0).is_some_and(|waiting| waiting.load(SeqCst) > 0)
 }
 
-/// Takes over the messages that other sessions want to append to this partition. The caller's transaction must have
-/// locked the partition, and must be about to commit.
-pub fn take(pid: i64) -> Vec<Taken> {
-    let Some(waiting) = WAITING_OFFERS.get(0) else { return Vec::new() };
-    let mut taken = Vec::new();
-    if waiting.load(SeqCst) == 0 {
-        return taken;
-    }
-    let tag = tag(pid);
-    for (n, head) in HEADS.all().iter().enumerate() {
-        if TAKEN_COUNT.get() < MAX_OFFERS_PER_APPEND
-            && head.compare_exchange(tag | WAITING, tag | TAKEN, SeqCst, SeqCst).is_ok()
+/// Takes the offers for a partition that this transaction holds, just before its commit. Those that `accepts` refuses go
+/// back to their sessions.
+pub fn take(pid: i64, mut accepts: impl FnMut(&Messages) -> bool) -> Vec<Taken> {
+    let (tag, mut taken) = (tag(pid), Vec::new());
+    for (n, (head, slot)) in HEADS.all().iter().zip(SLOTS.all()).enumerate() {
+        if head.load(SeqCst) != tag | WAITING
+            || TAKEN_COUNT.get() == MAX_OFFERS_PER_APPEND
+            || slot.level.load(SeqCst) > level()
+            || head.compare_exchange(tag | WAITING, tag | TAKEN, SeqCst, SeqCst).is_err()
         {
-            let slot = &SLOTS.all()[n];
-            let is_for_partition =
-                slot.pid.load(SeqCst) == pid && slot.database.load(SeqCst) == database::current().to_u32();
-            if !is_for_partition || slot.level.load(SeqCst) > level() {
-                if head.compare_exchange(tag | TAKEN, tag | WAITING, SeqCst, SeqCst).is_err() {
-                    waiting.fetch_sub(1, SeqCst);
-                    head.store(0, SeqCst);
-                }
-                continue;
-            }
-            waiting.fetch_sub(1, SeqCst);
-            TAKEN_SLOTS.with(|slots| slots[TAKEN_COUNT.replace(TAKEN_COUNT.get() + 1)].set(n));
-            // SAFETY: a session copies its messages into its `Slot` before it sets the state `WAITING`, and does not
-            // change the `Slot` while another session reads it (state `TAKEN`).
-            taken.push(Taken { slot: n, messages: unsafe { *slot.messages.get() } });
+            continue;
+        }
+        WAITING_OFFERS.all()[0].fetch_sub(1, SeqCst);
+        TAKEN_SLOTS.with(|slots| slots[TAKEN_COUNT.replace(TAKEN_COUNT.get() + 1)].set(n));
+        bell::pass_over(n);
+        // SAFETY: a session fills its slot before it sets `WAITING`, and leaves it alone while it is `TAKEN`.
+        let messages = unsafe { &*slot.messages.get() };
+        // Until it was taken, the slot could get another offer.
+        let fits = slot.pid.load(SeqCst) == pid
+            && slot.database.load(SeqCst) == database::current().to_u32()
+            && slot.level.load(SeqCst) <= level();
+        if fits && accepts(messages) {
+            taken.push(Taken { slot: n, messages: *messages });
+        } else {
+            TAKEN_COUNT.set(TAKEN_COUNT.get() - 1);
+            answer(n, RETURNED);
         }
     }
     taken
 }
 
-impl Taken {
-    /// Records the offset of the first message, for the session that has offered it.
-    pub fn set_offset(&self, offset: i64) {
-        SLOTS.all()[self.slot].offset.store(offset, SeqCst);
+/// Records that the offers are stored in this order, from `offset` on, behind at most [`MAX_PREDECESSORS`].
+pub fn place(taken: &[Taken], offset: i64, predecessors: &[pg_sys::VirtualTransactionId]) {
+    let mut place = Place { offset, offers: taken.len(), predecessor_count: predecessors.len(), ..Place::default() };
+    place.predecessors[..predecessors.len()].copy_from_slice(predecessors);
+    for offer in taken {
+        // SAFETY: the slot belongs to this session until it answers.
+        unsafe { *SLOTS.all()[offer.slot].place.get() = place };
+        place.offset += offer.messages.frames().count() as i64;
     }
 }
 
@@ -295,23 +257,12 @@ pub(super) fn finish(committed: bool) {
     for at in 0..TAKEN_COUNT.take() {
         let n = TAKEN_SLOTS.with(|slots| slots[at].get());
         SLOTS.all()[n].lsn.store(last_commit(), SeqCst);
-        let outcome = if committed { DONE } else { RETURNED };
-        let next = |head: u64| Some(if head & STATE == ABANDONED { 0 } else { head & !STATE | outcome });
-        _ = HEADS.all()[n].fetch_update(SeqCst, SeqCst, next);
-        set_latch(n);
+        answer(n, if committed { DONE } else { RETURNED });
     }
 }
 
-/// Wakes one waiting producer per partition, after the transaction that had locked these partitions has ended.
-pub fn wake_next(partitions: &[i64]) {
-    let Some(waiting) = WAITING_OFFERS.get(0) else { return };
-    if waiting.load(SeqCst) == 0 {
-        return;
-    }
-    for &pid in partitions {
-        let waiting = tag(pid) | WAITING;
-        if let Some(n) = HEADS.all().iter().position(|h| h.load(SeqCst) == waiting) {
-            set_latch(n);
-        }
-    }
+fn answer(slot: usize, state: u64) {
+    let next = |head: u64| Some(if head & STATE == ABANDONED { 0 } else { head & !STATE | state });
+    _ = HEADS.all()[slot].fetch_update(SeqCst, SeqCst, next);
+    set_latch(slot);
 }

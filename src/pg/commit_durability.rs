@@ -35,7 +35,7 @@ pub(super) fn restore(level: i32) {
 }
 
 /// Returns whether this session's commits wait for a synchronous standby.
-pub(super) fn waits_for_standby() -> bool {
+pub fn waits_for_standby() -> bool {
     // SAFETY: `SyncRepStandbyNames` is NULL or a C string.
     let named = unsafe { !pg_sys::SyncRepStandbyNames.is_null() && *pg_sys::SyncRepStandbyNames != 0 };
     named && level() > SYNCHRONOUS_COMMIT_LOCAL_FLUSH as i32

@@ -27,6 +27,7 @@ pub mod jsonb;
 mod latch;
 pub mod lock_timeout;
 pub mod memory_context;
+pub mod offered_messages;
 pub mod out_of_memory;
 pub mod privilege;
 pub mod procedure;

@@ -62,8 +62,6 @@ struct State {
     has_confirmed: bool,
     /// Whether a trigger on a table of queen has been fired or deferred since [`fire_deferred_triggers`].
     has_triggers: bool,
-    /// The partitions for which other sessions may offer their messages.
-    partitions: Vec<i64>,
     /// The id of each queue whose consumers the commit must wake, and the number of consumers to wake per group.
     wake: Vec<(i64, usize)>,
     /// Time at which this transaction wants a background worker to run, in microseconds since 2000-01-01 UTC.
@@ -113,13 +111,8 @@ pub fn end_call() {
 }
 
 /// Records that this transaction has locked a partition to append messages.
-pub fn note_append(pid: i64) {
-    with(|s| {
-        s.has_appended = true;
-        if s.partitions.last() != Some(&pid) && !turn::has(pid) {
-            s.partitions.push(pid);
-        }
-    });
+pub fn note_append() {
+    with(|s| s.has_appended = true);
 }
 
 /// Returns whether the client has started a transaction block, which can stay open after the current statement.
@@ -209,7 +202,7 @@ pub fn may_still_fail() -> bool {
 pub fn nothing_written() -> bool {
     // SAFETY: `GetTopTransactionIdIfAny` only reads the state of this backend.
     let no_xid = unsafe { pg_sys::GetTopTransactionIdIfAny() } == pg_sys::TransactionId::INVALID;
-    no_xid && with(|s| !s.has_foreign_writes && !s.has_appended && !s.must_be_durable)
+    no_xid && with(|s| !s.has_foreign_writes && !s.has_appended && !s.must_be_durable && !s.has_confirmed)
 }
 
 /// Increments and returns the number of locks that this transaction has taken on queues.
@@ -332,7 +325,6 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
             append_offers::finish(true);
             turn::end_transaction(true);
             with(|s| {
-                append_offers::wake_next(&s.partitions);
                 if s.active {
                     worker_times::committed(s.worker_due_at);
                 }
@@ -348,7 +340,6 @@ unsafe extern "C-unwind" fn on_transaction(event: pg_sys::XactEvent::Type, callb
                 restore(s);
                 s.flush_later = false;
                 s.wake.clear();
-                append_offers::wake_next(&s.partitions);
                 // `COMMIT PREPARED` runs no callback, so the worker is told now, and watches for it.
                 if event == XACT_EVENT_PREPARE && s.worker_due_at.is_some() {
                     worker_times::committed(s.worker_due_at);

@@ -103,9 +103,18 @@ pub fn note_predecessors(pid: i64) {
     unsafe {
         let list = pg_sys::GetLockConflicts(&advisory_lock::tag(&Resource::Appending(pid)), EXCLUSIVE, &mut count);
         let found = std::slice::from_raw_parts(list, count as usize);
-        STATE.with_borrow_mut(|state| state.predecessors.extend_from_slice(found));
+        follow(found);
         pg_sys::pfree(list.cast());
     }
+}
+
+/// Adds predecessors.
+pub(super) fn follow(others: &[pg_sys::VirtualTransactionId]) {
+    STATE.with_borrow_mut(|state| state.predecessors.extend_from_slice(others));
+}
+
+pub fn predecessors() -> Vec<pg_sys::VirtualTransactionId> {
+    STATE.with_borrow(|state| state.predecessors.clone())
 }
 
 /// Makes this transaction keep its turns until it has ended.

@@ -5,6 +5,7 @@ use crate::broker::position::Consumer;
 use crate::broker::produce::hold_partition::{Hold, IfBusy, hold};
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil};
 use crate::broker::produce::prepared;
+use crate::broker::produce::shared_append::LonePushes;
 use crate::broker::produce::write_segments::Writer;
 pub use crate::broker::produce::write_segments::forget_first_offsets;
 use crate::broker::storage::{delivery_hints, encryption};
@@ -175,7 +176,7 @@ impl Append<'_> {
             // A shared append cannot be cancelled, so its transaction must need no other partition.
             let is_alone = is_whole && of_partition.len() == pushes.len() && phase == TransactionPhase::Committing;
             let if_busy = match phase {
-                _ if is_alone && sealer.is_none() => IfBusy::Offer(pushes, results),
+                _ if is_alone => IfBusy::Offer(LonePushes { pushes, results, sealer: sealer.as_ref() }),
                 TransactionPhase::Preparing if prepared::may_put_off(&queue, pushes, of_partition) => IfBusy::GiveUp,
                 _ => IfBusy::Wait,
             };
@@ -209,8 +210,8 @@ impl Append<'_> {
                 prepared::put_off(tables, &partition, sealer, pushes, of_partition, results)?;
                 continue;
             }
-            transaction::note_append(partition.pid);
-            let may_share = is_alone && sealer.is_none();
+            transaction::note_append();
+            let may_share = held == Hold::ForOffers;
             let writer = Writer { tables, pushes, queue: &queue, partition: &partition, sealer, phase, may_share };
             if let Some(written) = writer.append(of_partition, results)? {
                 transaction::wake_some_consumers(queue.qid, written.messages as usize);

@@ -1,10 +1,10 @@
 //! Gets the right to append to a partition: its turn where appends overlap, and otherwise the lock of its row.
 
-use crate::broker::produce::message::{Push, Pushed};
-use crate::pg::append_offers::{self, Offer};
+use crate::broker::produce::shared_append::{LonePushes, Role};
+use crate::pg::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
-use crate::pg::{clock, commit_durability, transaction, turn, xact};
+use crate::pg::{clock, transaction, turn, xact};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::timer;
@@ -14,13 +14,15 @@ use std::cell::Cell;
 pub enum IfBusy<'a, 'p> {
     Wait,
     GiveUp,
-    /// Ask the next holder of the row lock to store these pushes, which are all that the transaction has.
-    Offer(&'a [Push<'p>], &'a mut [Option<Pushed>]),
+    /// Ask the next holder to store these pushes.
+    Offer(LonePushes<'a, 'p>),
 }
 
 #[derive(PartialEq, Eq)]
 pub enum Hold {
     Held,
+    /// Only after [`IfBusy::Offer`]: held, and the append takes the offers of other sessions.
+    ForOffers,
     /// The partition was dropped.
     Gone,
     /// Only after [`IfBusy::GiveUp`].
@@ -42,36 +44,61 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
         return Hold::Busy;
     }
     let if_locked = if matches!(if_busy, IfBusy::GiveUp) { IfLocked::Skip } else { IfLocked::Wait };
-    if queue.options.appends_overlap(&partition.name) {
+    let mut lone = if let IfBusy::Offer(lone) = if_busy { Some(lone) } else { None };
+    let overlaps = queue.options.appends_overlap(&partition.name);
+    if overlaps {
+        let role = lone.take().map_or(Role::Alone, |mut lone| lone.join_crowd(tables, partition));
+        if role == Role::Stored {
+            return Hold::Stored;
+        }
         tables.open_for_append();
         match partition::take_turn(tables, partition, if_locked) {
+            Some(Lock::Held) if role == Role::Leader => return Hold::ForOffers,
             Some(Lock::Held) => return Hold::Held,
             Some(Lock::Busy) => return Hold::Busy,
             Some(Lock::Gone) | None => {}
         }
     }
-    let mut lock = partition::try_lock_row(tables, partition);
+    let bell = Bell::Row(partition.pid);
+    let try_lock = || {
+        let lock = partition::try_lock_row(tables, partition);
+        if lock != Lock::Busy {
+            bell.ring_at_end();
+        }
+        lock
+    };
+    let mut lock = try_lock();
     if expects_others(partition.pid, lock) {
         transaction::note_contention();
     }
-    if lock == Lock::Busy {
-        match if_busy {
-            IfBusy::GiveUp => return Hold::Busy,
-            IfBusy::Wait => {}
-            IfBusy::Offer(pushes, results) => match offer(tables, partition, pushes, results) {
+    if lock == Lock::Busy && if_locked == IfLocked::Wait {
+        let wait = Wait::begin();
+        if let Some(lone) = &mut lone
+            && let Some(messages) = lone.messages()
+        {
+            match lone.offer(partition, &messages, &wait, bell, try_lock) {
                 Some(now) => lock = now,
                 None => return Hold::Stored,
-            },
+            }
+        }
+        if lock == Lock::Busy {
+            transaction::note_contention();
+            tables.open_for_append();
+            let heard = wait.listen(bell, SILENCE_MS, || Some(try_lock()).filter(|&lock| lock != Lock::Busy));
+            lock = heard.unwrap_or_else(|| wait.queue(|| partition::lock_row(tables, partition)));
+            bell.ring_at_end();
         }
     }
-    if lock == Lock::Busy {
-        transaction::note_contention();
-        lock = partition::lock_row(tables, partition);
-    }
     match lock {
-        Lock::Held if turn::have_ended(partition.pid, if_locked) => Hold::Held,
-        Lock::Held => Hold::Busy,
-        _ => Hold::Gone,
+        Lock::Gone => Hold::Gone,
+        Lock::Held if turn::have_ended(partition.pid, if_locked) => {
+            if lone.is_some() {
+                Hold::ForOffers
+            } else {
+                Hold::Held
+            }
+        }
+        _ => Hold::Busy,
     }
 }
 
@@ -86,32 +113,4 @@ fn expects_others(pid: i64, lock: Lock) -> bool {
     }
     let last = if lock == Lock::Busy { LAST_MEETING.replace(Some((pid, clock::steady()))) } else { LAST_MEETING.get() };
     last.is_some_and(|(other, at)| other != pid && (0..CONTENDED_FOR).contains(&(clock::steady() - at)))
-}
-
-/// Offers the messages to the session that locks the partition next (see [`append_offers`]). Returns `None` if that has
-/// stored them, and otherwise the state of the row lock.
-fn offer(tables: &Tables, partition: &Partition, pushes: &[Push<'_>], results: &mut [Option<Pushed>]) -> Option<Lock> {
-    let mut messages = append_offers::Messages::EMPTY;
-    let all_fit = pushes.iter().all(|push| {
-        let is_plain = push.transaction_id.is_none()
-            && push.trace_id.is_none()
-            && push.headers.is_none()
-            && push.producer.is_none();
-        is_plain && push.id.is_some_and(|id| messages.add(id, push.payload.as_bytes()))
-    });
-    if !all_fit || !transaction::nothing_written() || transaction::may_still_fail() {
-        return Some(Lock::Busy);
-    }
-    match append_offers::offer(partition.pid, &messages, || partition::try_lock_row(tables, partition)) {
-        Offer::Stored { offset, lsn } => {
-            commit_durability::wait_durable(lsn);
-            for ((result, (message_id, _)), offset) in results.iter_mut().zip(messages.iter()).zip(offset..) {
-                *result = Some(Pushed { message_id, partition_id: partition.id, offset, duplicate: false });
-            }
-            None
-        }
-        Offer::Locked => Some(Lock::Held),
-        Offer::Gone => Some(Lock::Gone),
-        Offer::Wait => Some(Lock::Busy),
-    }
 }

@@ -2,8 +2,9 @@
 
 use crate::pg::clock;
 use crate::tables::partition;
-use queen_core::id::IdGenerator;
+use queen_core::id::{self, IdGenerator};
 use queen_core::options::Interface;
+use queen_core::segment::NewFrame;
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -64,6 +65,20 @@ impl<'a> Push<'a> {
             by_broker: false,
             interface: Interface::Sql,
             id: None,
+        }
+    }
+
+    /// Returns the message as it is stored. `sealed` is its encrypted payload.
+    pub fn frame<'f>(&'f self, id: u128, sealed: Option<&'f str>) -> NewFrame<'f> {
+        NewFrame {
+            id,
+            transaction_id: self.transaction_id.as_deref().filter(|key| id::parse_canonical(key) != Some(id)),
+            payload: sealed.unwrap_or(&self.payload).as_bytes(),
+            headers: self.headers.as_deref().map(str::as_bytes),
+            trace_id: self.trace_id,
+            producer: self.producer.as_deref(),
+            encrypted: sealed.is_some(),
+            by_broker: self.by_broker,
         }
     }
 

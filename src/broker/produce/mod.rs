@@ -11,6 +11,7 @@ mod prepared;
 pub mod push;
 mod push_index;
 mod push_log;
+mod shared_append;
 pub mod timer;
 pub mod unique;
 mod write_segments;

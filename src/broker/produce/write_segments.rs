@@ -2,19 +2,22 @@
 //! consecutive messages of a partition.
 
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil, new_message_ids_in};
+use crate::broker::produce::shared_append;
 use crate::broker::produce::unique::{self, Caller};
 use crate::broker::storage::delivery_hints::Appended;
 use crate::broker::storage::{find_message, late_ids};
 use crate::error::Result;
+use crate::pg::append_offers::{self, MAX_PREDECESSORS, Taken};
+use crate::pg::index_scan::InProgress;
 use crate::pg::table::Tables;
-use crate::pg::{append_offers, clock, transaction, turn};
+use crate::pg::{clock, transaction, turn};
 use crate::settings;
 use crate::tables::overlap::{self, End};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::segment::{self, NewSegment};
 use crate::tables::{stored_time, transaction_id};
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use queen_core::id::{self, PartitionTag};
 use queen_core::segment::{NewFrame, encode, transaction_hash};
 use std::cell::RefCell;
@@ -88,9 +91,6 @@ impl Writer<'_> {
         if let Some(end) = end.filter(|_| stored_at < created_at) {
             stored_time::insert(tables, pid, end, stored_at);
         }
-        if end.is_some() && before.open_from.is_some() {
-            turn::note_predecessors(pid);
-        }
         Ok(end.map(|end| Appended {
             before: before.settled,
             end,
@@ -103,23 +103,64 @@ impl Writer<'_> {
     /// Waits for the open appends that have a key of these pushes, because they may still fail. Returns whether there
     /// was one.
     fn wait_for_originals(&self, of_partition: &[usize], open_from: i64) -> bool {
-        let Writer { tables, pushes, queue, partition, .. } = *self;
-        let can_be_duplicate = |push: &&Push<'_>| queue.options.dedup_window_seconds > 0 || push.unique_until.is_some();
-        let keys = of_partition.iter().map(|&i| &pushes[i]).filter(can_be_duplicate);
+        let has_window = self.queue.options.dedup_window_seconds > 0;
+        let checked =
+            of_partition.iter().map(|&i| &self.pushes[i]).filter(|push| has_window || push.unique_until.is_some());
         let mut has_waited = false;
-        for key in keys.filter_map(|push| push.transaction_id.as_deref()) {
-            // A message without a key has its id as key.
-            let id = id::parse_canonical(key).filter(|&id| {
-                id::unix_micros(id).is_some() && PartitionTag::of(id) == Some(partition::tag(&partition.name))
-            });
-            while let Some(other) = overlap::open_with_key(tables, partition.pid, transaction_hash(key))
-                .or_else(|| overlap::open_with_id(tables, partition.pid, open_from, id?))
-            {
+        for key in checked.filter_map(|push| push.transaction_id.as_deref()) {
+            while let Some(other) = self.open_original(key, open_from) {
                 other.wait();
                 has_waited = true;
             }
         }
         has_waited
+    }
+
+    fn open_original(&self, key: &str, open_from: i64) -> Option<InProgress> {
+        let Writer { tables, partition, .. } = *self;
+        // A message without a key has its id as key.
+        let id = id::parse_canonical(key).filter(|&id| {
+            id::unix_micros(id).is_some() && PartitionTag::of(id) == Some(partition::tag(&partition.name))
+        });
+        overlap::open_with_key(tables, partition.pid, transaction_hash(key))
+            .or_else(|| overlap::open_with_id(tables, partition.pid, open_from, id?))
+    }
+
+    /// Takes the offers that are stored behind `own`. One that may have a duplicate goes back to its session, because the
+    /// decision about it can need locks.
+    fn take_offers(&self, own: &[NewFrame<'_>], before: End) -> Vec<Taken> {
+        let Writer { tables, queue, partition, sealer, .. } = *self;
+        let predecessors = turn::predecessors();
+        shared_append::note_company(predecessors.len());
+        // A taken offer cannot be cancelled, so lock the tables first.
+        if !(self.may_share
+            && append_offers::any()
+            && predecessors.len() <= MAX_PREDECESSORS
+            && tables.lock_for_append())
+        {
+            return Vec::new();
+        }
+        let key_of = |frame: &NewFrame<'_>| {
+            frame
+                .transaction_id
+                .map_or(frame.id, |key| id::parse_canonical(key).unwrap_or_else(|| transaction_hash(key).into()))
+        };
+        let is_unused = |key: &str| {
+            before.open_from.is_none_or(|from| self.open_original(key, from).is_none())
+                && find_message::find(tables, partition.pid, key).is_ok_and(|found| found.is_empty())
+        };
+        let mut keys: HashSet<u128> = own.iter().map(key_of).collect();
+        let taken = append_offers::take(partition.pid, |messages| {
+            let allows_repeats = queue.options.dedup_window_seconds == 0 && !messages.has_unique;
+            messages.are_encrypted == sealer.is_some()
+                && messages.frames().all(|frame| {
+                    let is_first = keys.insert(key_of(&frame));
+                    allows_repeats || (is_first && frame.transaction_id.is_none_or(is_unused))
+                })
+        });
+        append_offers::place(&taken, before.tail.offset + 1 + own.len() as i64, &predecessors);
+        shared_append::note_company(taken.len());
+        taken
     }
 
     /// Finds the pushes that duplicate a stored message, marks them in `results`, and returns the other pushes.
@@ -180,11 +221,11 @@ impl Writer<'_> {
     fn write(
         &self,
         fresh: &[usize],
-        End { tail: before, open_from, .. }: End,
+        end @ End { tail: before, open_from, .. }: End,
         created_at: i64,
         results: &mut [Option<Pushed>],
     ) -> Result<i64> {
-        let Writer { tables, pushes, partition, sealer, may_share, .. } = *self;
+        let Writer { tables, pushes, partition, sealer, .. } = *self;
         let without_id = fresh.iter().filter(|&&i| pushes[i].id.is_none()).count();
         let mut next_id =
             if without_id > 0 { new_message_ids_in(&partition.name, created_at, without_id as u64) } else { 0 };
@@ -201,35 +242,13 @@ impl Writer<'_> {
                 next_id += 1;
                 next_id - 1
             });
-            let explicit = push.transaction_id.as_deref().filter(|t| id::parse_canonical(t) != Some(message_id));
-            frames.push(NewFrame {
-                id: message_id,
-                transaction_id: explicit,
-                payload: sealed.get(n).map_or(push.payload.as_bytes(), |s| s.as_bytes()),
-                headers: push.headers.as_deref().map(str::as_bytes),
-                trace_id: push.trace_id,
-                producer: push.producer.as_deref(),
-                encrypted: sealer.is_some(),
-                by_broker: push.by_broker,
-            });
+            frames.push(push.frame(message_id, sealed.get(n).map(String::as_str)));
         }
-        // Lock the tables before collecting the messages of waiting pushes, because a push cannot be cancelled once this
-        // session has collected its messages.
-        let takes = may_share && append_offers::any() && !turn::has(partition.pid) && tables.lock_for_append();
-        let offered = if takes { append_offers::take(partition.pid) } else { Vec::new() };
-        for taken in &offered {
-            taken.set_offset(before.offset + 1 + frames.len() as i64);
-            frames.extend(taken.messages.iter().map(|(id, payload)| NewFrame {
-                id,
-                transaction_id: None,
-                payload,
-                headers: None,
-                trace_id: None,
-                producer: None,
-                encrypted: false,
-                by_broker: false,
-            }));
+        if open_from.is_some() {
+            turn::note_predecessors(partition.pid);
         }
+        let offered = self.take_offers(&frames, end);
+        frames.extend(offered.iter().flat_map(|taken| taken.messages.frames()));
         let mut offset = before.offset + 1;
         for (part, written_at) in split(&frames).into_iter().zip(created_at..) {
             let data = encode(part, &settings::encode_options())?;
