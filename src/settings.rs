@@ -9,6 +9,8 @@ use queen_core::options::Parallel;
 use queen_core::secrets::envelope::KeyRing;
 use queen_core::segment::EncodeOptions;
 use std::cell::Cell;
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 static TENANT: Text = Text::new();
@@ -364,14 +366,28 @@ pub fn default_subscription_mode() -> &'static str {
 
 /// Returns the encryption keys from `queen.encryption_keys` or `queen.encryption_key_file`, or an empty key ring if
 /// neither setting has a value. Returns `InvalidKey` if the keys are malformed, or the file is unreadable or empty.
-pub fn key_ring() -> Result<KeyRing> {
+pub fn key_ring() -> Result<Rc<KeyRing>> {
     if let Some(keys) = ENCRYPTION_KEYS.get() {
-        return KeyRing::parse(keys).map_err(Into::into);
+        return parse_keys(keys);
     }
-    let Some(file) = ENCRYPTION_KEY_FILE.get() else { return KeyRing::parse("").map_err(Into::into) };
+    let Some(file) = ENCRYPTION_KEY_FILE.get() else { return parse_keys("") };
     let invalid = |problem: String| error(ErrorKind::InvalidKey, format!("queen.encryption_key_file {problem}"));
     let bytes = std::fs::read(file).map_err(|e| invalid(format!("cannot be read: {}", e.kind())))?;
-    let ring = KeyRing::parse(&input::text::decode(&bytes).map_err(|e| invalid(format!("is {e}")))?)?;
+    let ring = parse_keys(&input::text::decode(&bytes).map_err(|e| invalid(format!("is {e}")))?)?;
     // Editors empty a file before they write it.
     if ring.is_empty() { Err(invalid("has no key".to_owned())) } else { Ok(ring) }
+}
+
+/// Parses the text only if it has changed, because preparing the ciphers costs a quarter of a push.
+fn parse_keys(text: &str) -> Result<Rc<KeyRing>> {
+    thread_local! {
+        static LAST: Cell<Option<(u128, Rc<KeyRing>)>> = const { Cell::new(None) };
+    }
+    let hash = xxhash_rust::xxh3::xxh3_128(text.as_bytes());
+    let ring = match LAST.take() {
+        Some((last, ring)) if last == hash => ring,
+        _ => Rc::new(KeyRing::parse(text)?),
+    };
+    LAST.set(Some((hash, ring.clone())));
+    Ok(ring)
 }

@@ -17,6 +17,7 @@ pub mod error;
 pub mod extension_version;
 pub mod function_arguments;
 pub mod function_call;
+pub mod group_changes;
 pub mod guc;
 pub mod hash;
 pub mod hint_times;

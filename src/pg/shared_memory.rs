@@ -5,8 +5,8 @@
 
 use crate::pg::area::Area;
 use crate::pg::{
-    append_offers, bell, change_log, consumer_times, early_release, hint_times, retry_counts, rollback_times, waiters,
-    worker_times,
+    append_offers, bell, change_log, consumer_times, early_release, group_changes, hint_times, retry_counts,
+    rollback_times, waiters, worker_times,
 };
 use pgrx::pg_sys;
 
@@ -20,6 +20,8 @@ static AREAS: &[&dyn Area] = &[
     &change_log::LOG,
     &consumer_times::BUCKETS,
     &early_release::UNFLUSHED_COMMITS,
+    &group_changes::GROUPS,
+    &group_changes::MOVES,
     &hint_times::TIMES,
     &retry_counts::BUCKETS,
     &rollback_times::SLOTS,

@@ -420,7 +420,6 @@ impl Tables {
     /// Opens what every append needs, so that it holds its partition for less time.
     pub fn open_for_append(&self) {
         self.segment().borrow().direct();
-        self.subscription().borrow().index(0);
     }
 
     tables! {

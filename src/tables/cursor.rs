@@ -7,6 +7,7 @@
 
 use crate::pg::advisory_lock::{Guard, Resource};
 use crate::pg::datum::Value;
+use crate::pg::group_changes;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
 use crate::pg::table::{Table, Tables};
@@ -350,6 +351,11 @@ pub fn may_be_drained(tables: &Tables, gid: i64, pid: i64, tail: i64) -> Option<
 
 /// Writes the new state of a consumer group's cursor, which the caller must have locked.
 pub fn replace(tables: &Tables, cursor: &Cursor) {
+    write(tables, cursor);
+    group_changes::note_move(cursor.gid, cursor.pid, cursor.committed);
+}
+
+fn write(tables: &Tables, cursor: &Cursor) {
     let table = tables.cursor().borrow();
     let deliveries = cursor.deliveries.to_bytes();
     let lease = cursor.lease.as_ref();

@@ -24,6 +24,7 @@ pub mod flow_member;
 pub mod flow_turn;
 pub mod flow_wait;
 pub mod group_activity;
+pub mod group_cache;
 pub mod group_offsets;
 pub mod group_options;
 pub mod group_pace;
@@ -73,6 +74,7 @@ pub mod worker_report;
 pub fn rolled_back() {
     compatible_release::clear_cache();
     partition_cache::clear();
+    group_cache::clear();
     group_activity::rolled_back();
     lease_count::forget();
     scan_starts::forget();

@@ -6,8 +6,8 @@ use crate::pg::advisory_lock::{Resource, lock};
 use crate::pg::datum::Value;
 use crate::pg::index_scan::{Compare, InProgress, Scan, Visibility, cmp, eq};
 use crate::pg::row::{IfLocked, Lock, Origin, Row, Strength, Tid};
-use crate::pg::spi;
 use crate::pg::table::{Table, Tables};
+use crate::pg::{group_changes, spi};
 use crate::tables::newest_row::NewestRowCache;
 use crate::tables::{partition, subscription};
 use queen_core::delivery::parallel::{Received, Writer};
@@ -176,6 +176,7 @@ pub fn write(tables: &Tables, gid: i64, pid: i64, next: &Received, replaced: &[T
         None => _ = table.insert_next_state(&row),
     }
     replaced.iter().skip(1).for_each(|&tid| table.delete(tid));
+    group_changes::note_move(gid, pid, next.upto);
 }
 
 /// Forgets which version of each group's cursor is the newest, because a rollback may have removed that version.

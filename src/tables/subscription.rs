@@ -9,7 +9,7 @@ use crate::pg::table::Table;
 use crate::pg::table::Tables;
 use crate::pg::table_layout::next_value;
 use crate::pg::unique_row::KeyColumn;
-use crate::pg::{clock, spi, transaction};
+use crate::pg::{clock, group_changes, spi, transaction};
 use crate::tables::group_options::Parsed;
 use crate::tables::queue::Queue;
 use crate::tables::rare_feature::{self, Users};
@@ -153,6 +153,20 @@ pub fn of_queue(tables: &Tables, qid: i64) -> Vec<Subscription> {
 /// partitions).
 pub fn for_hints(tables: &Tables, qid: i64) -> Vec<Subscription> {
     scan_all(tables, qid, &[Visibility::IncludingUncommitted])
+}
+
+/// Returns the groups of a queue, or `None` if another transaction is changing one of them.
+pub fn unless_changing(tables: &Tables, qid: i64) -> Option<Vec<Subscription>> {
+    let (table, keys) = (tables.subscription().borrow(), [eq(1, Value::Int8(qid))]);
+    let (mut scan, mut found) = (table.scan(0, &keys, Visibility::IncludingUncommitted), Vec::new());
+    while let Some(group) = scan.forward().map(|row| from_row(&table, &row)) {
+        found.push(scan.in_progress().is_none().then_some(group)?);
+    }
+    drop(scan);
+    // The first scan misses both versions of a row if their writer ends between them.
+    let mut scan = table.scan(0, &keys, Visibility::LatestSnapshot);
+    let committed = std::iter::from_fn(|| scan.forward().map(|row| row.int8(0)));
+    committed.eq(found.iter().map(|group| group.gid)).then_some(found)
 }
 
 fn scan_all(tables: &Tables, qid: i64, visibilities: &[Visibility]) -> Vec<Subscription> {
@@ -310,6 +324,7 @@ pub fn remove(tables: &Tables, subscription: &Subscription) {
     list_changed();
     if let Some((tid, ..)) = lock_row(tables, subscription.gid) {
         tables.subscription().borrow().delete(tid);
+        group_changes::note_group(subscription.qid);
     }
 }
 
@@ -384,9 +399,10 @@ pub fn counts_since(tables: &Tables, gid: i64) -> Option<i64> {
         .and_then(|(active, resumed_at)| active.then_some(resumed_at.unwrap_or(i64::MIN)))
 }
 
-fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) -> Tid {
+fn insert(tables: &Tables, s: &Subscription, rest: &OtherColumns) {
     transaction::require_durable();
-    tables.subscription().borrow().insert(&values(s, rest))
+    tables.subscription().borrow().insert(&values(s, rest));
+    group_changes::note_group(s.qid);
 }
 
 /// An application's foreign key may refer to the row, so it is never deleted and inserted again.
@@ -399,6 +415,7 @@ fn update(tables: &Tables, tid: Tid, s: &Subscription, rest: &OtherColumns) {
         row.push(Value::opt_text(options.as_deref()));
     }
     table.update(tid, &row);
+    group_changes::note_group(s.qid);
 }
 
 fn values<'a>(s: &'a Subscription, rest: &'a OtherColumns) -> [Value<'a>; 11] {

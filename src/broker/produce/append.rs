@@ -1,7 +1,6 @@
 //! Appends pushed messages to their partitions. To avoid deadlocks, it creates all queues and partitions first, and then
 //! takes the partitions in order of tenant, queue name and partition name.
 
-use crate::broker::position::Consumer;
 use crate::broker::produce::hold_partition::{Hold, IfBusy, hold};
 use crate::broker::produce::message::{Push, Pushed, TransactionPhase, UniqueUntil};
 use crate::broker::produce::prepared;
@@ -15,7 +14,7 @@ use crate::pg::table::Tables;
 use crate::pg::transaction;
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::{self, Queue};
-use crate::tables::{partition_cache, start_offset, subscription};
+use crate::tables::{group_cache, partition_cache, start_offset};
 use std::rc::Rc;
 
 /// Maximum number of attempts to append to a queue that other transactions keep dropping.
@@ -176,7 +175,7 @@ impl Append<'_> {
             // A shared append cannot be cancelled, so its transaction must need no other partition.
             let is_alone = is_whole && of_partition.len() == pushes.len() && phase == TransactionPhase::Committing;
             let if_busy = match phase {
-                _ if is_alone => IfBusy::Offer(LonePushes { pushes, results, sealer: sealer.as_ref() }),
+                _ if is_alone => IfBusy::Offer(LonePushes { pushes, results, sealer: sealer.as_deref() }),
                 TransactionPhase::Preparing if prepared::may_put_off(&queue, pushes, of_partition) => IfBusy::GiveUp,
                 _ => IfBusy::Wait,
             };
@@ -205,7 +204,7 @@ impl Append<'_> {
                 }
                 sealer = encryption::sealer(&queue.name, &queue.options)?;
             }
-            let sealer = sealer.as_ref();
+            let sealer = sealer.as_deref();
             if held == Hold::Busy {
                 prepared::put_off(tables, &partition, sealer, pushes, of_partition, results)?;
                 continue;
@@ -221,16 +220,15 @@ impl Append<'_> {
         // Write delivery hints, which tell each consumer group which partitions have new messages. List the groups only
         // after writing all messages, so that a group created meanwhile is either listed or finds the messages itself.
         if !appended.is_empty() {
-            for group in &subscription::for_hints(tables, queue.qid) {
-                for (partition, written) in &appended {
-                    // The group has subscribed during this append, or the clock was set back. See `groups::start`.
-                    if group.starts_with_new && written.created_at < group.start_at {
-                        start_offset::lower_to(tables, group.gid, partition.pid, written.before.offset);
-                    }
-                    if group.registered {
-                        delivery_hints::add_for_append(&Consumer { tables, queue: &queue, partition, group }, written);
-                    }
+            let groups = group_cache::for_hints(tables, queue.qid);
+            for (partition, written) in &appended {
+                // The group has subscribed during this append, or the clock was set back. See `groups::start`.
+                for group in
+                    groups.all.iter().filter(|group| group.starts_with_new && written.created_at < group.start_at)
+                {
+                    start_offset::lower_to(tables, group.gid, partition.pid, written.before.offset);
                 }
+                delivery_hints::add_for_append(tables, &queue, partition, &groups, written);
             }
         }
         Ok(true)

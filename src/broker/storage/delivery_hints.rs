@@ -27,10 +27,13 @@ use crate::pg::table::Tables;
 use crate::tables::cursor::{self, Cursor};
 use crate::tables::delivery::{self, Delivery};
 use crate::tables::delivery_hint::{self, DueHint, Hint, PARKED, SWEEP_AFTER_CHANGE};
+use crate::tables::group_cache::Groups;
 use crate::tables::lease_count::{Full, Leases, Purpose};
+use crate::tables::partition::Partition;
 use crate::tables::queue::{self, Queue};
 use crate::tables::subscription::{self, Subscription};
 use crate::tables::{segment, stored_time};
+use std::cell::LazyCell;
 
 /// Number of waiting messages at which a partition stops delaying them to collect a batch (option `windowBuffer`).
 pub const WINDOW_FULL: i32 = 100;
@@ -62,36 +65,37 @@ pub struct Appended {
     pub stored_at: i64,
 }
 
-/// Leads the group to newly appended messages, unless it is behind and so has a hint already.
-pub fn add_for_append(consumer: &Consumer<'_>, appended: &Appended) {
-    let (Consumer { tables, queue, partition, group }, Appended { before, end, created_at, stored_at, .. }) =
-        (*consumer, *appended);
-    // Every group has caught up with an empty partition.
-    let idle = before.written_at.is_none_or(|written_at| {
-        // If a group has never read the partition, only the first push after the start of the group's subscription must
-        // record that the partition has messages for the group. If the clock was set back, message timestamps cannot
-        // show whether an earlier push has told the group about the partition, so assume that none has.
-        consumer.may_have_caught_up(&before).unwrap_or_else(|| written_at < group.start_at || created_at > clock::now())
+/// Leads the groups to newly appended messages, unless they are behind and so have a hint already.
+pub fn add_for_append(tables: &Tables, queue: &Queue, partition: &Partition, groups: &Groups, appended: &Appended) {
+    let (Appended { before, end, created_at, stored_at, .. }, is_ahead) =
+        (*appended, appended.created_at > clock::now());
+    let may_lack_hint = LazyCell::new(|| {
+        // If retention has emptied the partition, a pop may have deleted the hint.
+        let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
+        // After the clock was set back, the hint may lie in the future.
+        let is_hidden = |at| stored_time::of(tables, partition.pid, before.offset, at, stored_at) >= stored_at;
+        (retains && segment::trimmed(tables, partition.pid) >= before.offset)
+            || (stored_at < created_at && before.written_at.is_some_and(is_hidden))
     });
-    // If retention had emptied the partition before this push, write a delivery hint that points pops to the new
-    // messages, because a pop may have deleted the old hint.
-    let retains = queue.options.retention_enabled || queue.options.max_wait_time_seconds > 0;
-    let idle = idle || (retains && segment::trimmed(tables, partition.pid) >= before.offset);
-    // After the clock was set back, the hint of a group that is behind may lie in the future.
-    let may_be_hidden = || {
-        stored_at < created_at
-            && before
-                .written_at
-                .is_some_and(|at| stored_time::of(tables, partition.pid, before.offset, at, stored_at) >= stored_at)
-    };
-    if idle || may_be_hidden() {
-        delivery_hint::insert(tables, group.gid, due_at(queue, stored_at), partition.pid);
-    }
-    if queue.options.window_buffer > 0 {
-        let committed = consumer.received_upto();
-        let full = i64::from(WINDOW_FULL);
-        if before.offset - committed < full && end - committed >= full {
-            delivery_hint::insert(tables, group.gid, clock::now(), partition.pid);
+    for group in groups.all.iter().filter(|group| group.registered) {
+        let consumer = Consumer { tables, queue, partition, group };
+        let caught_up = || consumer.may_have_caught_up(&before);
+        let is_idle = match before.written_at {
+            None => true,
+            // A group that has never read the partition needs a hint for the first message since its start. After the clock
+            // was set back, the times do not tell which that is.
+            Some(written_at) if written_at < group.start_at || is_ahead => caught_up() != Some(false),
+            Some(_) => groups.may_have_reached(consumer.ids(), before.offset, end, || caught_up() == Some(true)),
+        };
+        if is_idle || *may_lack_hint {
+            delivery_hint::insert(tables, group.gid, due_at(queue, stored_at), partition.pid);
+        }
+        if queue.options.window_buffer > 0 {
+            let committed = consumer.received_upto();
+            let full = i64::from(WINDOW_FULL);
+            if before.offset - committed < full && end - committed >= full {
+                delivery_hint::insert(tables, group.gid, clock::now(), partition.pid);
+            }
         }
     }
 }

@@ -7,11 +7,12 @@ use queen_core::payload::check_json;
 use queen_core::secrets::envelope::{KeyRing, is_envelope};
 use std::borrow::Cow;
 use std::cell::OnceCell;
+use std::rc::Rc;
 
 /// Returns the keys that encrypt the payloads of a queue, or `None` if the queue is not encrypted. Returns
 /// `EncryptionUnavailable` if the queue is encrypted and no key is configured, so that an encrypted queue never stores
 /// plain text.
-pub fn sealer(queue: &str, options: &QueueOptions) -> Result<Option<KeyRing>> {
+pub fn sealer(queue: &str, options: &QueueOptions) -> Result<Option<Rc<KeyRing>>> {
     if !options.encryption_enabled {
         return Ok(None);
     }
@@ -31,7 +32,7 @@ pub fn sealer(queue: &str, options: &QueueOptions) -> Result<Option<KeyRing>> {
 /// Decrypts payloads when messages are delivered or listed.
 pub struct Opener {
     /// The configured keys, which are read when the first payload needs them.
-    keys: OnceCell<Result<KeyRing>>,
+    keys: OnceCell<Result<Rc<KeyRing>>>,
     /// Whether to decrypt payloads that producers have encrypted themselves (`queen.decrypt_imported_payloads`).
     imported: bool,
 }
@@ -68,7 +69,7 @@ impl Opener {
 }
 
 /// Returns the keys, which may be none, for work that must wait while they are invalid.
-pub fn required_keys() -> Result<KeyRing> {
+pub fn required_keys() -> Result<Rc<KeyRing>> {
     settings::key_ring()
         .map_err(|e| e.with_hint("Correct the encryption keys, then repeat the call. No message is lost."))
 }
