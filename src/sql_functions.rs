@@ -215,6 +215,7 @@ sql_functions! {
     queen_compatibility => Reads api::compatibility::compatibility;
     queen_set_compatibility => Writes api::compatibility::set_compatibility;
     queen_compatibility_changed => Reads api::compatibility::compatibility_changed;
+    queen_queued_commits => Reads api::stalls::queued_commits;
     queen_key_problems => Reads api::checks::key_problems;
     queen_is_same_person => Reads api::checks::is_same_person;
     queen_check_note => Reads api::checks::check_note;

@@ -1,16 +1,16 @@
-//! The SQL function that lists stalls.
+//! The SQL functions that list stalls of consumers and of producers.
 
 use crate::broker::inspect::stalls::{self, Stall};
 use crate::broker::outcomes::watch::Lookouts;
 use crate::error::Result;
-use crate::pg::clock;
 use crate::pg::datum::Value;
-use crate::pg::function_arguments::arguments;
+use crate::pg::function_arguments::{NoArguments, arguments};
 use crate::pg::function_call::Call;
 use crate::pg::table::Tables;
+use crate::pg::{clock, commit_waits};
 use crate::settings;
 use crate::tables::watched_job::{self, SCHEDULES};
-use crate::tables::{flow, queue, schedule_run, subscription};
+use crate::tables::{flow, partition, queue, schedule_run, subscription};
 use pgrx::pg_sys::Datum;
 use queen_core::jobs::stall::STALL_TIME;
 
@@ -60,6 +60,20 @@ pub fn stalls(call: &Call, args: StallArguments<'_>) -> Result<Datum> {
     for (flow_id, name) in flow::quiet(tenant, long_ago, MAX_FLOWS) {
         if let Some((id, stall)) = stalls::of_flow(tables, flow_id) {
             put("flow", stall, name.as_deref(), Some(flow_id), Some(id));
+        }
+    }
+    rows.done()
+}
+
+pub fn queued_commits(call: &Call, _: NoArguments) -> Result<Datum> {
+    let (tables, tenant, mut rows) = (&Tables::default(), settings::tenant()?, call.rows());
+    for (pid, waits, since) in commit_waits::lasting() {
+        if let Some(partition) = partition::by_pid(tables, pid)
+            && let Some(queue) = queue::by_qid(tables, partition.qid)?
+            && queue.tenant == tenant
+            && !queue.options.appends_overlap(&partition.name)
+        {
+            rows.put(&[Value::Text(&queue.name), Value::Text(&partition.name), Value::Int8(waits), Value::Time(since)]);
         }
     }
     rows.done()

@@ -8,6 +8,7 @@ pub mod cancel_timer;
 pub mod change_log;
 pub mod clock;
 pub mod commit_durability;
+pub mod commit_waits;
 pub mod consumer_times;
 pub mod database;
 pub mod datum;

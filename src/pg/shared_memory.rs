@@ -5,8 +5,8 @@
 
 use crate::pg::area::Area;
 use crate::pg::{
-    append_offers, bell, change_log, consumer_times, early_release, group_changes, hint_times, retry_counts,
-    rollback_times, waiters, worker_times,
+    append_offers, bell, change_log, commit_waits, consumer_times, early_release, group_changes, hint_times,
+    retry_counts, rollback_times, waiters, worker_times,
 };
 use pgrx::pg_sys;
 
@@ -18,6 +18,7 @@ static AREAS: &[&dyn Area] = &[
     &bell::SLEEPERS,
     &change_log::ASLEEP,
     &change_log::LOG,
+    &commit_waits::STREAKS,
     &consumer_times::BUCKETS,
     &early_release::UNFLUSHED_COMMITS,
     &group_changes::GROUPS,

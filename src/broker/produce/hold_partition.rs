@@ -4,7 +4,7 @@ use crate::broker::produce::shared_append::{LonePushes, Role};
 use crate::pg::bell::{Bell, SILENCE_MS, Wait};
 use crate::pg::row::{IfLocked, Lock};
 use crate::pg::table::Tables;
-use crate::pg::{clock, transaction, turn, xact};
+use crate::pg::{clock, commit_waits, transaction, turn, xact};
 use crate::tables::partition::{self, Partition};
 use crate::tables::queue::Queue;
 use crate::tables::timer;
@@ -45,8 +45,7 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
     }
     let if_locked = if matches!(if_busy, IfBusy::GiveUp) { IfLocked::Skip } else { IfLocked::Wait };
     let mut lone = if let IfBusy::Offer(lone) = if_busy { Some(lone) } else { None };
-    let overlaps = queue.options.appends_overlap(&partition.name);
-    if overlaps {
+    if queue.options.appends_overlap(&partition.name) {
         let role = lone.take().map_or(Role::Alone, |mut lone| lone.join_crowd(tables, partition));
         if role == Role::Stored {
             return Hold::Stored;
@@ -87,6 +86,7 @@ pub fn hold(tables: &Tables, queue: &Queue, partition: &Partition, if_busy: IfBu
             let heard = wait.listen(bell, SILENCE_MS, || Some(try_lock()).filter(|&lock| lock != Lock::Busy));
             lock = heard.unwrap_or_else(|| wait.queue(|| partition::lock_row(tables, partition)));
             bell.ring_at_end();
+            commit_waits::note(partition.pid, wait.micros());
         }
     }
     match lock {
