@@ -9,7 +9,6 @@ use queen_core::options::Parallel;
 use queen_core::secrets::envelope::KeyRing;
 use queen_core::segment::EncodeOptions;
 use std::cell::Cell;
-use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

@@ -4092,6 +4092,8 @@ REVOKE ALL ON FUNCTION queen.stalls(text[]) FROM PUBLIC;
 -- - partitions_held: at least 1,000 empty partitions stay, because a group pops them by name, and another reads them too.
 -- - dated_ahead (info): partitions whose messages are dated in the future, because the clock was set back. partition
 --   names the one that is furthest ahead, and endsAt says when the clock catches up with it.
+-- - commits_queue_up (info): for at least 10 seconds, pushes have kept waiting for each other's commits in a partition
+--   without overlap. Also partition; count is the number of waits, and text has the remedy.
 -- - deleted_unread: within the last day, retention has deleted messages that a group had not settled.
 -- - undecrypted (critical): within the last day, a group has got messages whose key is not configured.
 -- - abandoned_wait: a consumer has waited for a group, but none has done so for a day, and the group has never popped.
@@ -4240,6 +4242,14 @@ BEGIN
         SELECT critical, NULL::numeric, 0, NULL::timestamptz, json_build_object('kind', b.kind, 'text', b.problem) FROM queen.background_problems() b
          UNION ALL
         SELECT critical, NULL, 0, NULL::timestamptz, json_build_object('kind', k.kind, 'text', k.problem) FROM queen.key_problems() k
+         UNION ALL
+        (SELECT info, 0, 6, c.since, json_build_object(
+                    'kind', 'commits_queue_up', 'queue', c.queue, 'partition', c.partition, 'count', c.waits, 'since', c.since,
+                    'text', format('Pushes to partition %s of queue %s keep waiting for each other, because it makes one commit '
+                                   'at a time. With the option overlappingPushes, they commit together and keep their order, but a '
+                                   'failed one can leave its offset unused: SELECT queen.configure(%L, %L);',
+                                   c.partition, c.queue, c.queue, '{"overlappingPushes": "all"}'))
+           FROM queen.queued_commits() c ORDER BY c.waits DESC LIMIT 10)
          UNION ALL
         SELECT warning, 0, 6, m.next_at, json_build_object(
                    'kind', 'retention_behind', 'since', m.next_at,
@@ -9573,6 +9583,25 @@ COMMENT ON FUNCTION queen.plain_name(text) IS
 'Part of status: returns a name as a person reads it, so that names that look alike become equal.
 Example: SELECT queen.plain_name(''orders '');';
 REVOKE ALL ON FUNCTION queen.plain_name(text) FROM PUBLIC;
+
+-- functions/internal/queued_commits.sql
+
+-- Returns the partitions without overlap for which commits keep waiting.
+--
+-- Result: A row for each, with the number of waits since a time. No rows unless the library is preloaded.
+-- Errors: None.
+-- Example: SELECT * FROM queen.queued_commits();
+-- Tables: queen.partition, queen.queue (read).
+-- Locks: None.
+CREATE FUNCTION queen.queued_commits()
+    RETURNS TABLE (queue text, partition text, waits bigint, since timestamptz)
+    LANGUAGE c STABLE PARALLEL UNSAFE ROWS 1
+    AS 'MODULE_PATHNAME', 'queen_queued_commits';
+
+COMMENT ON FUNCTION queen.queued_commits() IS
+'Returns the partitions without overlap for which commits keep waiting.
+Example: SELECT * FROM queen.queued_commits();';
+REVOKE ALL ON FUNCTION queen.queued_commits() FROM PUBLIC;
 
 -- functions/internal/read_time.sql
 

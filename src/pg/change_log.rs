@@ -101,14 +101,14 @@ pub(super) fn record(queues: impl ExactSizeIterator<Item = i64>) {
     // catch up before entries are overwritten.
     let quarter = |number: u64| number / (ENTRIES / 4);
     if quarter(first) != quarter(first + n) {
-        wake(|_| true);
+        wake(s, |_| true);
     } else if counter(s, database).load(SeqCst) > 0 {
-        wake(|listens| listens == database);
+        wake(s, |listens| listens == database);
     }
 }
 
 /// Wakes the sleeping readers of the change log in all databases whose oid the predicate `wanted` accepts.
-fn wake(wanted: impl Fn(u32) -> bool) {
+fn wake(s: &Log, wanted: impl Fn(u32) -> bool) {
     for (n, flag) in ASLEEP.all().iter().enumerate() {
         let database = flag.load(SeqCst);
         if database != 0 && wanted(database) && flag.compare_exchange(database, 0, SeqCst, SeqCst).is_ok() {

@@ -176,6 +176,7 @@ fn calls() -> Vec<(&'static str, String, Vec<&'static str>)> {
         call("shorten_texts", "'1', 1", &view_or_serve),
         call("check_note", "'a', 'b'", &nobody),
         call("plain_name", "'a'", &nobody),
+        call("queued_commits", "", &nobody),
         call("added_columns", "", &nobody),
         call("note_restore", "", &nobody),
         call("hold_reason", "", &nobody),

@@ -40,7 +40,7 @@ impl Reader<'_> {
         let mut last = stored.end();
         let mut segment = segment_cache::single(&stored, last)?;
         // A replay is older than its offset says, so it replaces nothing. The message before it comes first.
-        while last > oldest.base.max(from) && is_replay(pid, &segment)? {
+        while last > oldest.base.max(from) && is_replay(&segment)? {
             if last == stored.base {
                 let earlier = segment::stored_at_or_before(tables, pid, last - 1).filter(|one| one.end() >= from);
                 let Some(earlier) = earlier else { break };
@@ -67,7 +67,7 @@ impl Reader<'_> {
 }
 
 /// `message` has a single offset.
-fn is_replay(pid: i64, message: &ClaimedSegment) -> Result<bool> {
+fn is_replay(message: &ClaimedSegment) -> Result<bool> {
     let mut is_replay = false;
     segment_cache::each_frame(message, message.base, message.end, |_, frame| {
         is_replay = frame.by_broker && has_replay_prefix(&frame.transaction_id_text());

@@ -45,7 +45,6 @@ impl Reader<'_> {
         if !options.deadlines && self.cause(range, found.first, None).is_none() {
             return Ok(Next::Deliver);
         }
-        let pid = self.consumer.partition.pid;
         let (mut front, mut deliver) = (Vec::new(), None);
         for segment in &found.segments {
             segment_cache::each_frame(segment, found.first, found.last, |offset, frame| {
