@@ -17,6 +17,7 @@ mod due_messages;
 mod engine_switch;
 mod first_contact;
 mod full_partitions;
+mod hint_times;
 mod hints;
 mod initial_scan;
 mod last_message;

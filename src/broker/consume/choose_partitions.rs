@@ -408,7 +408,10 @@ impl Search<'_> {
         }
         match revisit {
             Revisit::Arranged => return Ok(Some(!self.request.auto_ack)),
-            Revisit::At(time) => return Ok(delivery_hints::postpone(tables, group.gid, hint, time).then_some(true)),
+            // With a coarse clock, this scan can reach the new hint, and must not take it for a needless one.
+            Revisit::At(time) => {
+                return Ok(delivery_hints::postpone(tables, group.gid, hint, time).then_some(time > due.visited_until));
+            }
             Revisit::Never => _ = delivery_hints::remove_followed(tables, hint),
             Revisit::Soon if has_found => delivery_hints::end_turn(tables, group.gid, hint),
             Revisit::WhenFree if if_leased == IfLeased::MoveHint => {

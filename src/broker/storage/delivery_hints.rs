@@ -174,7 +174,11 @@ pub fn move_to_cursor(tables: &Tables, group: &Subscription, former_end: Option<
     if !group.registered {
         return;
     }
-    let kept = cursor.hint_at.and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid));
+    // After the clock was set back, that hint would lead nobody here for a long time.
+    let kept = cursor
+        .hint_at
+        .filter(|&time| !stored_time::is_ahead(time, clock::now()))
+        .and_then(|time| delivery_hint::find(tables, cursor.gid, time, cursor.pid));
     if let Some(time) = former_end {
         delivery_hint::delete_exact(tables, cursor.gid, time, cursor.pid);
     }
