@@ -1,7 +1,9 @@
 //! Tests with several concurrent sessions. They watch PostgreSQL's locks to see which session waits, instead of
 //! sleeping.
 
+mod brief_locks;
 mod bulk_actions;
+mod cached_groups;
 mod cached_positions;
 mod cancelled;
 mod changes;
@@ -41,6 +43,7 @@ mod quiet_wait;
 mod random_consumers;
 mod schedules;
 mod shared_append;
+mod shared_keys;
 mod table_commands;
 mod timers;
 mod uncommitted_progress;
