@@ -1,10 +1,10 @@
 #!/bin/bash
-# Measures every figure of docs/reference/benchmarks.md with the installed queen, in about 30 minutes on an idle machine.
+# Measures every figure of docs/reference/benchmarks.md with the installed queen, in about 40 minutes on an idle machine.
 # Each part writes its tables to target/benchmarks/PART.txt, and its messages to PART.log. After a failure, the next part runs.
 #   all.sh [PART...]             runs these parts, or all: sql rivals events libraries many-clients http libraries-under-stress
 #   all.sh --prepare [PART...]   only builds and installs what they need
 #   all.sh --check [PART...]     runs them briefly to see whether they work, and writes to target/benchmarks/check/
-# The part `sql` also rewrites its section of the page, and the chart.
+# The parts `sql` and `many-clients` also rewrite their sections of the page. AGAINST adds another build to the second.
 # shellcheck disable=SC2317 # $action calls the functions
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -17,6 +17,7 @@ prepare() {
     rivals) benches/jobs/rivals/run.sh --rounds 0 ;;
     events) benches/events/run.sh --rounds 0 ;;
     libraries*) benches/jobs/run.sh --rounds 0 ;;
+    many-clients) make python-packages ;;
     http)
         scripts/pgmq.sh && "$cargo" build --release --locked -p queen-benches --bin http-load &&
             "$cargo" build --release --locked -p queen-sidecar
@@ -37,14 +38,9 @@ measure() {
             32-at-once=2,1000-at-once=2,one-at-a-time=1,latency=3,insert-and-enqueue,without-limit=2,with-limit=2
         ;;
     many-clients)
-        local command=(python3 benches/sidebyside/many_clients.py --port "${MANY_CLIENTS_PORT:-56500}" "$@")
-        if [ -n "${PG_CONFIG:-}" ]; then command+=(--bin "$("$PG_CONFIG" --bindir)"); fi
-        "${command[@]}" --cases order-and-push || status=1
-        # `tail` drops the head of the table.
-        "${command[@]}" --clients 16 --where standby --cases order-and-push-in-order,order-and-push-in-order-overlapping |
-            tail -n +3 || status=1
-        "${command[@]}" --clients 16 --where local --cases push,push-with-key-in-order | tail -n +3 || status=1
-        return "$status"
+        if [ $# = 0 ]; then set -- --write; fi
+        target/python/bin/python benches/busy/against_table.py ${PG_CONFIG:+--bindir "$("$PG_CONFIG" --bindir)"} \
+            ${AGAINST:+--against "$AGAINST"} "$@"
         ;;
     http) benches/http/run.sh "$@" ;;
     libraries-under-stress)
@@ -61,8 +57,7 @@ check() {
     sql) measure sql --rounds 1 --seconds 0.5 --cases push-one,pop-100,full-speed,full-speed-as-text ;;
     events) measure events --rounds 1 --events 1000 ;;
     libraries*) measure "$1" --rounds 1 --libraries queen-jobs,queen-jobs-ts,queen-jobs-py ;;
-    # pgbench counts the time in which it connects.
-    many-clients) measure "$1" --rounds 1 ;;
+    many-clients) measure "$1" --rounds 1 --cases 'push-16$|python-8' ;;
     *) measure "$1" --rounds 1 --seconds 1 ;;
     esac
 }

@@ -16,6 +16,14 @@ PUSH = {
 PUSH_ITEMS = "SELECT count(*) FROM queen.push_items('[{items}]')"
 ITEM = '{"queue": "q", "payload": {"order": 1}}'
 POP = "SELECT lease_id FROM queen.pop('q', batch => {batch}, lease_seconds => 3600) LIMIT 1"
+PUSH_JOBS = (
+    "SELECT count(queen.push('q', to_jsonb(repeat(md5(n::text), 8)), NULL, {key})) FROM generate_series(1, {size}) n"
+)
+DRAIN = "SELECT queen.seek('q', '__QUEUE_MODE__', to_timestamp => 'infinity')"
+JOB = (
+    "SELECT 1 / count(*) FROM queen.pop('q', lease_seconds => 3600) p, "
+    "queen.ack(p.partition_id, p.transaction_id, lease_id => p.lease_id) a WHERE a.success"
+)
 
 
 class Cluster:
@@ -55,8 +63,15 @@ class Cluster:
         }
         if "queen_push_items" in self.backend(["SELECT prosrc FROM pg_proc WHERE proname = 'push_items'"]):
             calls |= {f"push_items, {batch}": PUSH_ITEMS.format(items=",".join([ITEM] * batch)) for batch in PUSH}
+        preparations = {}
+        for name, key in (("", "NULL"), (" with a key", "md5(random()::text)")):
+            for how, size in (("singly", 1), ("in 1000", 1000)):
+                title = f"job{name}, pushed {how}"
+                calls[title] = JOB
+                preparations[title] = [DRAIN, *[PUSH_JOBS.format(key=key, size=size)] * max(1, 2 * CALLS // size)]
         script = []
-        for n, call in enumerate(calls.values()):
+        for n, (title, call) in enumerate(calls.items()):
+            script += preparations.get(title, [])
             # The first calls fill the caches. Callgrind writes a file whenever pg_backend_pid() is called.
             script += [f"PREPARE c{n} AS {call}", *[f"EXECUTE c{n}"] * 10, "SELECT pg_backend_pid()"]
             script += [*[f"EXECUTE c{n}"] * CALLS, "SELECT pg_backend_pid()"]
@@ -88,7 +103,7 @@ def main() -> None:
                     rows.setdefault(f"{kind}: {call}", []).append(instructions)
     for name, (first, *others) in rows.items():
         if 1 + len(others) == len(builds):
-            print(f"{name:28}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
+            print(f"{name:42}{first:12,}" + "".join(f"{one:12,} ({one / first - 1:+6.1%})" for one in others))
 
 
 if __name__ == "__main__":

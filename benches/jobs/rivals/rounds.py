@@ -26,7 +26,8 @@ class System:
 
 
 SYSTEMS = {
-    "queen": System("queen", "queen", "POSTGRES"),
+    "queen": System("queen, on a pool", "queen", "POSTGRES"),
+    "queen-transaction": System("queen, in a transaction with an `INSERT`", "queen-transaction", "POSTGRES"),
     "rabbitmq": System("RabbitMQ, quorum queue", "rabbitmq", "RABBITMQ"),
     "bullmq-fsync": System("BullMQ on Redis, with fsync", "bullmq-redis", "REDIS_FSYNC"),
     "bullmq-memory": System("BullMQ on Redis, in memory only", "bullmq-redis", "REDIS_MEMORY"),

@@ -21,7 +21,7 @@ export interface System {
 
 const POOL_SIZE = 16;
 
-async function queen({ url, queue, concurrency, run }: Setup): Promise<System> {
+async function queen({ url, queue, concurrency, run }: Setup, on: "pool" | "transaction"): Promise<System> {
   const { default: pg } = await import("pg");
   const { job, Worker } = await import("../../../clients/typescript/dist/index.js");
   const pool = new pg.Pool({ connectionString: url, max: POOL_SIZE });
@@ -30,8 +30,19 @@ async function queen({ url, queue, concurrency, run }: Setup): Promise<System> {
   const worker = new Worker({ jobs: [noop], concurrency, logger: { info() {}, warn() {}, error: console.error } });
   await worker.declare(url);
   void worker.run(url);
+  const enqueue = (target: Parameters<typeof noop.enqueue>[0], jobs: Payload[]): Promise<unknown> =>
+    jobs.length === 1 ? noop.enqueue(target, jobs[0]) : noop.enqueueMany(target, jobs);
+  await pool.query("CREATE TABLE orders (id bigint PRIMARY KEY)");
   return {
-    send: (jobs) => (jobs.length === 1 ? noop.enqueue(pool, jobs[0]) : noop.enqueueMany(pool, jobs)),
+    async send(jobs) {
+      if (on === "pool") return enqueue(pool, jobs);
+      const client = await pool.connect();
+      await client.query("BEGIN");
+      await client.query("INSERT INTO orders VALUES ($1)", [jobs[0].n]);
+      await enqueue(client, jobs);
+      await client.query("COMMIT");
+      client.release();
+    },
     async unfinished() {
       const { rows } = await pool.query("SELECT pending + processing AS n FROM queen.queues WHERE queue = $1", [queue]);
       return Number(rows[0].n);
@@ -104,7 +115,8 @@ async function rabbitmq({ url, queue, concurrency, run }: Setup): Promise<System
 }
 
 export const SYSTEMS: Record<string, (setup: Setup) => Promise<System>> = {
-  queen,
+  queen: (setup) => queen(setup, "pool"),
+  "queen-transaction": (setup) => queen(setup, "transaction"),
   rabbitmq,
   "bullmq-redis": bullmqOnRedis,
   "bullmq-postgres": bullmqOnPostgres,
