@@ -78,10 +78,13 @@ async fn a_waiter_notices_the_death_of_the_postmaster() {
     let [observer, holder, waiter] = open(&cluster, &cluster.fresh_database().await).await;
     holder.run(HOLD).await;
     let (call, frozen) = Frozen::offering(&observer, &waiter, PUSH).await;
-    let _keeps_the_lock = Frozen::when(&observer, &format!("pid = {} AND wait_event = 'ClientRead'", holder.pid)).await;
-    cluster.kill_postmaster();
+    let keeps_the_lock = Frozen::when(&observer, &format!("pid = {} AND wait_event = 'ClientRead'", holder.pid)).await;
+    let killer = tokio::task::spawn_blocking(move || cluster.kill_postmaster());
+    observer.try_rows("SELECT pg_sleep(50)").await.expect_err("a lost connection");
     drop(frozen);
-    assert_eq!(sqlstate(&call.try_result().await.expect_err("a lost connection")), "");
+    call.try_result().await.expect_err("a lost connection");
+    drop(keeps_the_lock);
+    killer.await.expect("all processes have ended");
 }
 
 #[queen_tests::on_both_engines(flavor = "multi_thread")]

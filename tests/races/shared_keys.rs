@@ -59,7 +59,7 @@ async fn a_shared_append_stores_each_key_once() {
     let with_headers = r#"SELECT queen.push('q', '7', NULL, 'c', '00000000-0000-0000-0000-000000000001', '{"h": 1}')"#;
     let (leader, offers) =
         share(&s, &[push("a"), push("a"), push("b"), push("b"), push("held"), with_headers.into()]).await;
-    s[1].run(&format!("{}; COMMIT", push("held"))).await;
+    s[1].run(&format!("{}; SELECT queen.flush(); COMMIT", push("held"))).await;
     leader.result().await;
     assert_eq!(s[0].one("SELECT frames FROM queen.segment ORDER BY base DESC").await, "3");
     finish(offers).await;
@@ -69,7 +69,7 @@ async fn a_shared_append_stores_each_key_once() {
     assert_eq!(s[0].one(keys).await, "a b c held old");
     let parts = "SELECT concat_ws(' ', payload, headers, right(trace_id::text, 2)) FROM queen.messages('q') WHERE transaction_id = 'c'";
     assert_eq!(s[0].one(parts).await, r#"7 {"h": 1} 01"#);
-    s[0].check_storage().await;
+    assert!(s[0].rows("SELECT * FROM queen.verify()").await.is_empty());
 }
 
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
