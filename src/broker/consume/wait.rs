@@ -15,6 +15,8 @@ use crate::tables::{queue, subscription};
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
 /// whole CPU core.
 const EMPTY_POP_PAUSE_MS: i64 = 5;
+/// A consumer that begins to wait leaves so much time to one that was just woken. Both would pop for one message otherwise.
+const HEAD_START_MS: i64 = 5;
 
 /// A consumer that waits. It owns the names, because the first commit may free the arguments of the procedure.
 pub struct Wait {
@@ -92,6 +94,10 @@ impl Wait {
         let (mut next_timer, is_served) = (i64::MAX, worker_times::serves_this_database());
         let mut waiter = Waiter::new(registered, &self.group);
         let mut woken_by_commit = false;
+if self.end - clock::steady() > HEAD_START_MS * 1000 && self.gather_ms == 0 && waiter.is_spare(HEAD_START_MS) {
+commits.commit();
+woken_by_commit = waiter.sleep(HEAD_START_MS);
+}
         let mut last_check: Vec<WatchedQueue> = Vec::new();
         let mut quiet: Option<Quiet> = None;
         loop {
