@@ -102,7 +102,7 @@ async fn segments(session: &Session, queue: &str) -> Vec<(String, i64, i64)> {
 }
 
 #[queen_tests::on_both_engines(flavor = "multi_thread")]
-async fn row_trigger_of_a_large_insert_writes_one_segment_per_partition() {
+async fn row_trigger_of_a_large_insert_writes_full_segments() {
     let cluster = shared_cluster();
     let db = cluster.fresh_database().await;
     let a = Session::open(cluster, &db).await;
@@ -116,7 +116,8 @@ async fn row_trigger_of_a_large_insert_writes_one_segment_per_partition() {
     )
     .await;
     a.run("INSERT INTO line SELECT i, i % 4 FROM generate_series(1, 10000) i").await;
-    let expected: Vec<_> = (0..4).map(|c| (format!("c{c}"), 1, 2500)).collect();
+    // About 860 of these messages fill a segment.
+    let expected: Vec<_> = (0..4).map(|c| (format!("c{c}"), 3, 2500)).collect();
     assert_eq!(segments(&a, "lines").await, expected);
     // The messages are in the order of the rows.
     let ids = a

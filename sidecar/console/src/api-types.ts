@@ -2662,6 +2662,7 @@ export interface LiveStatus {
             | "undecrypted"
             | "deleted_unread"
             | "dated_ahead"
+            | "commits_queue_up"
             | "retention_behind"
             | "retention_held"
             | "partitions_held"
