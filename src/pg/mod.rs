@@ -57,3 +57,4 @@ pub mod waiters;
 pub mod worker;
 pub mod worker_times;
 pub mod xact;
+pub mod yielding;

@@ -28,7 +28,7 @@ static AREAS: &[&dyn Area] = &[
     &rollback_times::SLOTS,
     &waiters::COUNTS,
     &waiters::ENTRIES,
-&waiters::WOKEN_AT,
+    &waiters::WOKEN_AT,
     &worker_times::ENTRIES,
     &worker_times::LAUNCHER,
 ];

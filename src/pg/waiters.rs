@@ -102,7 +102,7 @@ pub fn wake(queues: &[(i64, usize)]) {
                 });
                 if woken[known].1 < limit && wake_one(backend, entry, consumers, WOKEN) {
                     woken[known].1 += 1;
-WOKEN_AT.all()[(consumers >> 1) as usize % HASH_SLOTS].store(super::clock::steady(), SeqCst);
+                    WOKEN_AT.all()[(consumers >> 1) as usize % HASH_SLOTS].store(super::clock::steady(), SeqCst);
                 }
             }
         }
@@ -222,13 +222,15 @@ impl Waiter {
         time.filter(|time| !is_watched(time)).inspect(|&time| own.store(time, SeqCst))
     }
 
-/// Returns whether a commit has woken a consumer of the same queues within so many milliseconds, and another still sleeps.
-/// Then each recent message has a consumer on its way.
-pub fn is_spare(&self, ms: i64) -> bool {
-    let is_recent = |at: &AtomicI64| (0..ms * 1000).contains(&(super::clock::steady() - at.load(SeqCst)));
-    let mut asleep = ENTRIES.all().iter().filter(|entry| entry.consumers.load(SeqCst) == self.consumers);
-    self.is_registered && WOKEN_AT.get((self.consumers >> 1) as usize % HASH_SLOTS).is_some_and(is_recent) && asleep.nth(1).is_some()
-}
+    /// Returns whether a commit has woken a consumer of the same queues within so many milliseconds, and another still sleeps.
+    /// Then each recent message has a consumer on its way.
+    pub fn is_spare(&self, ms: i64) -> bool {
+        let is_recent = |at: &AtomicI64| (0..ms * 1000).contains(&(super::clock::steady() - at.load(SeqCst)));
+        let mut asleep = ENTRIES.all().iter().filter(|entry| entry.consumers.load(SeqCst) == self.consumers);
+        self.is_registered
+            && WOKEN_AT.get((self.consumers >> 1) as usize % HASH_SLOTS).is_some_and(is_recent)
+            && asleep.nth(1).is_some()
+    }
 
     /// Returns whether no commit has changed the queues, and nobody has woken this backend, since [`Waiter::arm`] ran.
     pub fn is_undisturbed(&self) -> bool {

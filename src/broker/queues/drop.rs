@@ -7,8 +7,8 @@ use crate::broker::position;
 use crate::broker::storage::delivery_hints;
 use crate::error::{ErrorKind, Result, error};
 use crate::pg::invalidation::queues_changed;
-use crate::pg::lock_timeout::yielding;
 use crate::pg::table::Tables;
+use crate::pg::yielding::yielding;
 use crate::pg::{reserve, spi, transaction};
 use crate::tables::queue::{self, Queue};
 use crate::tables::{
