@@ -36,7 +36,7 @@ def ratio(run: Run, other: Run) -> str:
 
 def report(table: Cluster, builds: list[Cluster], options: argparse.Namespace) -> Iterator[str]:
     """Measure the chosen cases, and yield the lines of their tables."""
-    names = [one.sql("template1", "SELECT extversion FROM pg_extension WHERE extname = 'queen'") for one in builds]
+    names = [one.version() for one in builds]
     processor = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or ["an unknown processor"]
     postgres = table.sql("postgres", "SHOW server_version").split()[0]
     yield f"queen {names[0]} on PostgreSQL {postgres}, with {os.cpu_count()} cores of {processor[0]}."

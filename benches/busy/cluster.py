@@ -72,6 +72,10 @@ class Cluster:
         text = ";\n".join(["SET synchronous_commit = off", *statements])
         return self.run("psql", *self.address(), "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", database, text=text)
 
+    def version(self) -> str:
+        """Return the version of queen."""
+        return self.sql("template1", "SELECT extversion FROM pg_extension WHERE extname = 'queen'")
+
     def fresh(self, *setup: str, name: str = "bench") -> None:
         """Create a database anew."""
         self.sql("postgres", f"DROP DATABASE IF EXISTS {name} WITH (FORCE)", f"CREATE DATABASE {name}")

@@ -1,6 +1,7 @@
 """What a job costs, and how long it waits, while most workers on two queues have nothing to do."""
 
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -54,13 +55,29 @@ def wait_for(cluster: Cluster, condition: str) -> None:
         time.sleep(0.1)
 
 
+def library_of(cluster: Cluster) -> Path:
+    """Return the folder of the Python library that belongs to the cluster's version."""
+    root = Path(__file__).resolve().parents[2]
+    if (frozen := root / "tests/releases" / cluster.version() / "libraries.tar.gz").exists():
+        root = cluster.folder / "libraries"
+        shutil.unpack_archive(frozen, root)
+    return root / "clients/python/src"
+
+
 def measure_waiting(cluster: Cluster, case: Waiting) -> tuple[float, float, float]:
     """Return the jobs per second, the server's ms of CPU time for each, and their median wait in ms (0 in Python)."""
     cluster.fresh(samples(), *queue(), "CREATE UNLOGGED TABLE waited (seconds float8)")
     command = pgbench(cluster, "worker", WORKER, case.workers, "-T", "600")
     if case.language == "python":
         database = f"host={cluster.folder} port={cluster.port} user=postgres dbname=bench"
-        command = [sys.executable, str(Path(__file__).with_name("worker.py")), database, str(case.workers)]
+        command = [
+            "env",
+            f"PYTHONPATH={library_of(cluster)}",
+            sys.executable,
+            str(Path(__file__).with_name("worker.py")),
+            database,
+            str(case.workers),
+        ]
     with ExitStack() as cleanup:
         cleanup.callback(end, subprocess.Popen(command, stdout=subprocess.DEVNULL))
         wait_for(
