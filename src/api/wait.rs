@@ -64,7 +64,7 @@ pub fn wait_any(call: &Call, args: WaitAnyArguments<'_>) -> Result<Datum> {
 fn wait_for_any(queues: Vec<String>, group: Option<&str>, timeout_ms: Option<i32>) -> Result<Vec<String>> {
     let group = arguments::group(group)?.to_owned();
     let end = end_after(timeout_ms)?;
-    let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0 };
+    let wait = Wait { tenant: settings::tenant()?, queues, group, end, gather_ms: 0, client_pops: true };
     thread_local! {
     /// The queues of the last wait, and their ids. Knowing them saves one of the two checks before the sleep.
     static LAST: Cell<(Vec<String>, Vec<i64>)> = const { Cell::new((Vec::new(), Vec::new())) };

@@ -10,7 +10,7 @@ use super::latch::{backends, my_slot, set_latch, wait_latch};
 use crate::pg::area::{self, Shared};
 use pgrx::pg_sys;
 use std::sync::Once;
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::SeqCst};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Number of slots in the hash table that counts the commits to each queue. If two queues hash to the same slot, a
@@ -24,12 +24,20 @@ const WOKEN: u64 = 1 << 63;
 /// The bit that is set together with [`WOKEN`] when a backend is woken by another consumer instead of by a commit.
 const WOKEN_BY_CONSUMER: u64 = 1 << 61;
 /// The mask of all flag bits in [`Entry::consumers`], whose other bits hold a hash of a queue and a consumer group.
-const FLAGS: u64 = WOKEN | WOKEN_BY_CONSUMER | GATHERS;
+const FLAGS: u64 = WOKEN | WOKEN_BY_CONSUMER | GATHERS | COLLECTS;
+/// The bit that is set together with [`WOKEN`] if single messages come less than [`STREAM_GAP_MS`] apart. The consumer then
+/// collects them for that time, because a wait and an empty pop for each would cost more than its job.
+const COLLECTS: u64 = 1 << 60;
+const STREAM_GAP_MS: i64 = 3;
+/// Meanwhile, only one in so many commits wakes another consumer. That limits the delay in a burst of slow jobs.
+const COLLECTED_COMMITS: u64 = 8;
 /// The bit of [`Entry::consumers`] that is set while a backend delays its pop to get a larger batch ([`gather`]). While
 /// one consumer delays its pop, commits wake no other consumer of its group, because the delayed pop will get the new
 /// messages.
 const GATHERS: u64 = 1 << 62;
 
+/// How long a woken consumer counts as being on its way to its message.
+const HEAD_START_MS: i64 = 5;
 /// Maximum time that a consumer sleeps before it checks for messages, in milliseconds. Waiting consumers must poll,
 /// because they are not woken when a prepared transaction commits, or when a lease or a message's delay ends.
 pub const MAX_SLEEP_MS: i64 = 1000;
@@ -64,12 +72,26 @@ pub(super) struct Entry {
     consumers: AtomicU64,
     /// The time at which the backend looks for messages on behalf of its group, or 0. See [`Waiter::watches_clock`].
     watches: AtomicI64,
+    /// See [`Waiter::allow_collecting`].
+    may_collect: AtomicBool,
+    has_checked: AtomicBool,
 }
 
 pub(super) static COUNTS: Shared<Counts> = Shared::new(c"queen wake-ups", || 1);
 pub(super) static ENTRIES: Shared<Entry> = Shared::new(c"queen waiting consumers", backends);
 /// When a commit has last woken a consumer, by [`Entry::consumers`].
 pub(super) static WOKEN_AT: Shared<AtomicI64> = Shared::new(c"queen times of wake-ups", || HASH_SLOTS);
+
+fn woken_at(consumers: u64) -> &'static AtomicI64 {
+    &WOKEN_AT.all()[(consumers >> 1) as usize % HASH_SLOTS]
+}
+
+/// Returns the flags with which a commit of so many messages wakes a consumer.
+fn note_wake_up(consumers: u64, messages: usize) -> u64 {
+    let now = super::clock::steady();
+    let is_stream = (0..STREAM_GAP_MS * 1000).contains(&(now - woken_at(consumers).swap(now, SeqCst)));
+    if is_stream && messages == 1 { WOKEN | COLLECTS } else { WOKEN }
+}
 
 fn hash_slot(qid: i64) -> usize {
     let database = database::current().to_u32();
@@ -83,13 +105,20 @@ pub fn wake(queues: &[(i64, usize)]) {
     let Some(s) = COUNTS.get(0) else { return };
     for &(qid, limit) in queues {
         let slot = hash_slot(qid);
-        s.commits[slot].fetch_add(1, SeqCst);
+        let number = s.commits[slot].fetch_add(1, SeqCst);
+        let stands_in = if limit == 1 && number % COLLECTED_COMMITS != 0 { GATHERS | COLLECTS } else { GATHERS };
         let group = slot % SLOT_GROUPS;
         if s.waiting[group].load(SeqCst) == 0 {
             continue;
         }
-        let gathering = ENTRIES.all().iter().map(|entry| entry.consumers.load(SeqCst)).filter(|c| c & GATHERS != 0);
-        let mut woken: Vec<(u64, usize)> = gathering.map(|consumers| (consumers & !GATHERS, limit)).collect();
+        let gathering = ENTRIES
+            .all()
+            .iter()
+            .filter(|entry| entry.waits_for.load(SeqCst) & (1 << group) != 0)
+            .map(|entry| entry.consumers.load(SeqCst))
+            .filter(|c| c & stands_in != 0);
+        let mut woken: Vec<(u64, usize)> = gathering.map(|consumers| (consumers & !FLAGS, limit)).collect();
+        woken.iter().for_each(|&(consumers, _)| _ = note_wake_up(consumers, limit));
         for (backend, entry) in ENTRIES.all().iter().enumerate() {
             if entry.waits_for.load(SeqCst) & (1 << group) == 0 {
                 continue;
@@ -100,9 +129,8 @@ pub fn wake(queues: &[(i64, usize)]) {
                     woken.push((consumers, 0));
                     woken.len() - 1
                 });
-                if woken[known].1 < limit && wake_one(backend, entry, consumers, WOKEN) {
+                if woken[known].1 < limit && wake_one(backend, entry, consumers, note_wake_up(consumers, limit)) {
                     woken[known].1 += 1;
-                    WOKEN_AT.all()[(consumers >> 1) as usize % HASH_SLOTS].store(super::clock::steady(), SeqCst);
                 }
             }
         }
@@ -113,7 +141,9 @@ pub fn wake(queues: &[(i64, usize)]) {
 /// Returns whether this call has woken the backend. `flags` tells the backend who wakes it: [`WOKEN`] alone for a
 /// commit, and with [`WOKEN_BY_CONSUMER`] for another consumer.
 fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
-    let is_asleep = entry.consumers.compare_exchange(consumers, consumers | flags, SeqCst, SeqCst).is_ok();
+    let flags = if entry.may_collect.load(SeqCst) { flags } else { flags & !COLLECTS };
+    let is_asleep = entry.consumers.load(SeqCst) == consumers
+        && entry.consumers.compare_exchange(consumers, consumers | flags, SeqCst, SeqCst).is_ok();
     if is_asleep {
         set_latch(backend);
     }
@@ -121,9 +151,9 @@ fn wake_one(backend: usize, entry: &Entry, consumers: u64, flags: u64) -> bool {
 }
 
 /// Wakes one consumer that waits for the queue and the consumer group whose hash is `consumers`.
-fn wake_another(consumers: u64) {
+fn wake_another(consumers: u64, more_flags: u64) {
     let mut entries = ENTRIES.all().iter().enumerate();
-    entries.any(|(backend, entry)| wake_one(backend, entry, consumers, WOKEN | WOKEN_BY_CONSUMER));
+    entries.any(|(backend, entry)| wake_one(backend, entry, consumers, WOKEN | WOKEN_BY_CONSUMER | more_flags));
 }
 
 /// Lets a consumer sleep until one of its queues changes. To miss no commit, the consumer must first start watching the
@@ -136,6 +166,8 @@ pub struct Waiter {
     consumers: u64,
     /// Whether commits wake this backend, which is possible only with shared memory.
     is_registered: bool,
+    /// Whether commits before the last [`Waiter::arm`] may have relied on this consumer, and woken no other.
+    pub has_collected: bool,
 }
 
 impl Waiter {
@@ -144,7 +176,7 @@ impl Waiter {
     pub fn new(qids: &[i64], group: &str) -> Waiter {
         let consumers = hash_of_consumers(qids, group);
         let queues = qids.iter().map(|&qid| (hash_slot(qid), 0)).collect();
-        let mut waiter = Waiter { queues, consumers, is_registered: false };
+        let mut waiter = Waiter { queues, consumers, is_registered: false, has_collected: false };
         if let Some(s) = COUNTS.get(0)
             && !qids.is_empty()
             && let Some(entry) = ENTRIES.all().get(my_slot())
@@ -162,17 +194,26 @@ impl Waiter {
         waiter
     }
 
-    /// Replaces this backend's flag bits, such as [`GATHERS`], in shared memory.
-    fn set_flags(&self, flags: u64) {
+    /// Lets a stream of messages wake this consumer with [`COLLECTS`]. It must then wake another if it finds any.
+    pub fn allow_collecting(&self) {
         if self.is_registered {
-            ENTRIES.all()[my_slot()].consumers.store(self.consumers | flags, SeqCst);
+            ENTRIES.all()[my_slot()].may_collect.store(true, SeqCst);
+        }
+    }
+
+    /// Replaces this backend's [`FLAGS`], and returns the old ones.
+    fn set_flags(&self, flags: u64) -> u64 {
+        if self.is_registered {
+            ENTRIES.all()[my_slot()].consumers.swap(self.consumers | flags, SeqCst) & FLAGS
+        } else {
+            0
         }
     }
 
     /// Starts watching the queues again: if a commit changes one of them before the next `sleep`, that `sleep` returns
     /// at once.
     pub fn arm(&mut self) {
-        self.set_flags(0);
+        self.has_collected = self.set_flags(0) & COLLECTS != 0;
         if let Some(s) = COUNTS.get(0) {
             for (slot, commits_seen) in &mut self.queues {
                 *commits_seen = s.commits[*slot].load(SeqCst);
@@ -197,6 +238,9 @@ impl Waiter {
             {
                 let has_changed = self.queues.iter().any(|&(slot, seen)| s.commits[slot].load(SeqCst) != seen);
                 let flags = ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS;
+                if flags & COLLECTS != 0 {
+                    wait_latch(left.min(STREAM_GAP_MS));
+                }
                 if has_changed || flags != 0 {
                     return has_changed && flags & WOKEN_BY_CONSUMER == 0;
                 }
@@ -222,14 +266,40 @@ impl Waiter {
         time.filter(|time| !is_watched(time)).inspect(|&time| own.store(time, SeqCst))
     }
 
-    /// Returns whether a commit has woken a consumer of the same queues within so many milliseconds, and another still sleeps.
-    /// Then each recent message has a consumer on its way.
-    pub fn is_spare(&self, ms: i64) -> bool {
-        let is_recent = |at: &AtomicI64| (0..ms * 1000).contains(&(super::clock::steady() - at.load(SeqCst)));
-        let mut asleep = ENTRIES.all().iter().filter(|entry| entry.consumers.load(SeqCst) == self.consumers);
+    /// Returns whether a commit has just woken a consumer of the same queues, while another sleeps that has found nothing.
+    /// Then each message has a consumer on its way, and a check would only make two of them pop for it.
+    pub fn is_spare(&self) -> bool {
+        let is_idle = |entry: &Entry| entry.consumers.load(SeqCst) == self.consumers && entry.has_checked.load(SeqCst);
         self.is_registered
-            && WOKEN_AT.get((self.consumers >> 1) as usize % HASH_SLOTS).is_some_and(is_recent)
-            && asleep.nth(1).is_some()
+            && (0..HEAD_START_MS * 1000).contains(&(super::clock::steady() - woken_at(self.consumers).load(SeqCst)))
+            && ENTRIES.all().iter().any(is_idle)
+    }
+
+    /// Sleeps before the first check, while this consumer [is spare](Self::is_spare) and nobody wakes it. `end` is a steady time.
+    pub fn stand_back(&self, end: i64) {
+        let (end, mut pause_ms) = (end.min(super::clock::steady() + MAX_SLEEP_MS * 1000), HEAD_START_MS);
+        while super::clock::steady() + pause_ms * 1000 <= end && self.is_spare() {
+            wait_latch(pause_ms);
+            pgrx::check_for_interrupts!();
+            if ENTRIES.all()[my_slot()].consumers.load(SeqCst) & FLAGS != 0 {
+                self.sleep(STREAM_GAP_MS);
+                return;
+            }
+            pause_ms *= 2;
+        }
+    }
+
+    /// Returns whether another consumer of the same queues has been woken, and collects messages.
+    pub fn has_successor(&self) -> bool {
+        let mut all = ENTRIES.all().iter().map(|entry| entry.consumers.load(SeqCst));
+        all.any(|other| other & !FLAGS == self.consumers && other & COLLECTS != 0)
+    }
+
+    /// Records that a check has found nothing.
+    pub fn note_empty_check(&self) {
+        if self.is_registered {
+            ENTRIES.all()[my_slot()].has_checked.store(true, SeqCst);
+        }
     }
 
     /// Returns whether no commit has changed the queues, and nobody has woken this backend, since [`Waiter::arm`] ran.
@@ -269,7 +339,7 @@ impl Waiter {
     pub fn wake_another(&self) {
         if self.is_registered {
             ENTRIES.all()[my_slot()].watches.store(0, SeqCst);
-            wake_another(self.consumers);
+            wake_another(self.consumers, if self.has_collected || self.is_spare() { COLLECTS } else { 0 });
         }
     }
 }
@@ -313,7 +383,7 @@ pub fn sleep_while_another_gathers(qid: i64, group: &str, end: i64) -> bool {
 
 /// Wakes one consumer of the group that waits for the queue.
 pub fn wake_consumer(qid: i64, group: &str) {
-    wake_another(hash_of_consumers(&[qid], group));
+    wake_another(hash_of_consumers(&[qid], group), 0);
 }
 
 /// Removes this backend from the waiting consumers. Does nothing if this backend is not waiting. If a commit has woken
@@ -325,9 +395,11 @@ fn unregister() {
         for group in set_bits(entry.waits_for.swap(0, SeqCst)) {
             s.waiting[group].fetch_sub(1, SeqCst);
         }
+        entry.may_collect.store(false, SeqCst);
+        entry.has_checked.store(false, SeqCst);
         let consumers = entry.consumers.swap(0, SeqCst);
         if entry.watches.swap(0, SeqCst) != 0 || consumers & FLAGS != 0 {
-            wake_another(consumers & !FLAGS);
+            wake_another(consumers & !FLAGS, 0);
         }
     }
 }

@@ -88,3 +88,16 @@ async fn a_consumer_that_finds_messages_in_a_second_queue_wakes_the_next() {
     assert_eq!(call.result().await, [[Some("{a,b}".to_owned())]]);
     assert_eq!(count_woken(&all), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_single_messages_reaches_all_consumers() {
+    let cluster = Cluster::start_with(&[NO_BACKGROUND_WORKER]);
+    let (producer, mut all) = sleepers(&cluster, &["a,b"; 8]).await;
+    producer.run("DO $$ BEGIN FOR n IN 1..8 LOOP PERFORM queen.push('a', '1'); COMMIT; END LOOP; END $$").await;
+    while !all.is_empty() {
+        let woken = all.iter().position(|one| one.frozen.is_woken()).expect("a woken consumer");
+        let Sleeper { frozen, call, .. } = all.remove(woken);
+        drop(frozen);
+        assert_eq!(call.result().await, [[Some("{a}".to_owned())]]);
+    }
+}

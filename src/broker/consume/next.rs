@@ -54,7 +54,14 @@ impl Next {
         let is_busy = emptied.as_ref().is_some_and(|last| last.messages >= LARGE_BATCH);
         let default_ms = if is_busy { DEFAULT_GATHER_MS / 2 } else { DEFAULT_GATHER_MS };
         let gather_ms = if self.batch > 1 { self.gather_ms.unwrap_or(default_ms) } else { 0 };
-        let wait = Wait { tenant, queues: vec![self.queue.clone()], group: self.group.clone(), end, gather_ms };
+        let wait = Wait {
+            tenant,
+            queues: vec![self.queue.clone()],
+            group: self.group.clone(),
+            end,
+            gather_ms,
+            client_pops: false,
+        };
         let (mut to_complete, mut completed) = (self.lease, None);
         let mut complete = |tables: &Tables| -> Result<()> {
             if let Some(lease) = to_complete.take() {

@@ -15,8 +15,6 @@ use crate::tables::{queue, subscription};
 /// Pause after a pop has found nothing although the queue seemed to have messages. Without it, the consumer could use a
 /// whole CPU core.
 const EMPTY_POP_PAUSE_MS: i64 = 5;
-/// A consumer that begins to wait leaves so much time to one that was just woken. Both would pop for one message otherwise.
-const HEAD_START_MS: i64 = 5;
 
 /// A consumer that waits. It owns the names, because the first commit may free the arguments of the procedure.
 pub struct Wait {
@@ -27,6 +25,8 @@ pub struct Wait {
     pub end: i64,
     /// How long to let further messages accumulate after the first one. Needs a single queue.
     pub gather_ms: i32,
+    /// Whether the pop is a call of its own, so that a wake-up costs the client several round trips.
+    pub client_pops: bool,
 }
 
 /// An existing queue in which a waiting consumer may find messages.
@@ -92,12 +92,14 @@ impl Wait {
     /// whose changes wake this backend. Those of an earlier wait save a check, and may be outdated.
     pub fn until_ready(&self, commits: &Commits, registered: &mut Vec<i64>) -> Result<Vec<WatchedQueue>> {
         let (mut next_timer, is_served) = (i64::MAX, worker_times::serves_this_database());
-        let mut waiter = Waiter::new(registered, &self.group);
+        let mut waiter = self.waiter(registered);
         let mut woken_by_commit = false;
-if self.end - clock::steady() > HEAD_START_MS * 1000 && self.gather_ms == 0 && waiter.is_spare(HEAD_START_MS) {
-commits.commit();
-woken_by_commit = waiter.sleep(HEAD_START_MS);
-}
+        let stands_back = self.client_pops && waiter.is_spare();
+        if stands_back {
+            commits.commit();
+            waiter.stand_back(self.end);
+            woken_by_commit = !waiter.was_woken_by_consumer();
+        }
         let mut last_check: Vec<WatchedQueue> = Vec::new();
         let mut quiet: Option<Quiet> = None;
         loop {
@@ -132,7 +134,8 @@ woken_by_commit = waiter.sleep(HEAD_START_MS);
                 }
             }
             // A commit announces the messages of one queue, and the client may pop from another.
-            if ready.len() > usize::from(woken_by_commit) && !last_check.is_empty() {
+            let has_unannounced = ready.len() > usize::from(woken_by_commit) && (stands_back || !last_check.is_empty());
+            if (has_unannounced || (waiter.has_collected && !ready.is_empty())) && !waiter.has_successor() {
                 waiter.wake_another();
             }
             if !ready.is_empty() || now >= self.end {
@@ -152,7 +155,7 @@ woken_by_commit = waiter.sleep(HEAD_START_MS);
             let qids: Vec<i64> = existing.iter().map(|queue| queue.qid).collect();
             if qids != *registered {
                 drop(waiter);
-                waiter = Waiter::new(&qids, &self.group);
+                waiter = self.waiter(&qids);
                 *registered = qids;
                 if quiet.is_some() {
                     commits.commit();
@@ -160,6 +163,7 @@ woken_by_commit = waiter.sleep(HEAD_START_MS);
                 // A commit before this registration has not woken this backend, so look again before sleeping.
                 continue;
             }
+            waiter.note_empty_check();
             let due = waiter.watches_clock(existing.iter().filter_map(|queue| queue.at).min());
             let mut sleep_ms = self.sleep_ms(next_timer, due.unwrap_or(i64::MAX));
             if existing.len() < self.queues.len() {
@@ -169,6 +173,14 @@ woken_by_commit = waiter.sleep(HEAD_START_MS);
             commits.commit();
             woken_by_commit = waiter.sleep(sleep_ms);
         }
+    }
+
+    fn waiter(&self, qids: &[i64]) -> Waiter {
+        let waiter = Waiter::new(qids, &self.group);
+        if self.client_pops {
+            waiter.allow_collecting();
+        }
+        waiter
     }
 
     /// Commits, and lets messages accumulate, which only one consumer of a group does at a time. Takes three quarters
